@@ -9,12 +9,12 @@ from collections.abc import Iterable
 from typing import Final, TypeVar
 
 from kcluster.basics.model import address_text
-from kcluster.client.security import ClientSecurity
+from kcluster.client.security.settings import ClientSecurity
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError, TimedOut, UsageError
 from kcluster.tools.bench.connection import CLIENT_ID, RESPONSE_S, Address, connected
 from kcluster.wire.apis import APIS
-from kcluster.wire.frame import parse_response_header, request_frame
-from kcluster.wire.message import Message, decode
+from kcluster.wire.codec.frame import parse_response_header, request_frame
+from kcluster.wire.codec.message import Message, decode
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 
 FRAME_BYTES_MAX: Final = 64 << 20

@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 from kcluster.core.metadata.features import SUPPORTED
-from kcluster.sim.mutants import ALL_MUTANTS, INEXPRESSIBLE, reason, row
+from kcluster.sim.mutants.catalog import ALL_MUTANTS, INEXPRESSIBLE, reason, row
 from kcluster.wire.api_gaps import GAPS
 from kcluster.wire.apis import APIS
-from kcluster.wire.types import VersionRange
+from kcluster.wire.codec.types import VersionRange
 from tests.pages import DOCS, PAGES, README, ROOT, blocks
 
 README_LINES_MAX = 160

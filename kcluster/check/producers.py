@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from itertools import pairwise
 
 from kcluster.check.seen import BatchSeen, ProducerSeen, ReplicaSeen, require
-from kcluster.wire.records import BatchHeader
+from kcluster.wire.records.batches import BatchHeader
 
 SEQUENCES = 1 << 31
 """The number of sequence numbers. After the last one, a producer continues with 0."""

@@ -9,8 +9,8 @@ from typing import NamedTuple
 import msgspec
 
 from kcluster.basics.model import TopicPartition
-from kcluster.wire.markers import Marker
-from kcluster.wire.records import CONTROL, TRANSACTIONAL
+from kcluster.wire.records.batches import CONTROL, TRANSACTIONAL
+from kcluster.wire.records.markers import Marker
 
 
 class InvariantViolated(AssertionError):

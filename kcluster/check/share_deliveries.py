@@ -18,7 +18,7 @@ from kcluster.check.deletions import NEVER
 from kcluster.check.seen import require
 from kcluster.check.share_states import Life, ShareState
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
-from kcluster.wire.share_state_records import NO_START
+from kcluster.wire.records.share_state_records import NO_START
 
 TIMER_MS: Final = 5
 """How late a timer of a running broker may be."""

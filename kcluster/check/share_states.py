@@ -17,8 +17,8 @@ from typing import Final
 from kcluster.check.deletions import NEVER, Deletions
 from kcluster.check.partition import PartitionTruth
 from kcluster.check.seen import require
-from kcluster.wire.share_commands import Decision, ShareKey
-from kcluster.wire.share_state_records import NO_START, DeliveryState, ShareSnapshotValue
+from kcluster.wire.bus.share_commands import Decision, ShareKey
+from kcluster.wire.records.share_state_records import NO_START, DeliveryState, ShareSnapshotValue
 
 RULES: Final = {
     "SHR-1": "a leader locks a record for one member at a time",

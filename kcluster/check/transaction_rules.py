@@ -24,10 +24,10 @@ from kcluster.basics.model import TopicPartition
 from kcluster.check.seen import BatchSeen, RecordSeen, ReplicaSeen, require
 from kcluster.core.coordinators.transactions import transaction
 from kcluster.core.coordinators.transactions.transaction import State
-from kcluster.wire.markers import Marker
 from kcluster.wire.messages.fetch import PartitionData
-from kcluster.wire.records import BatchHeader
-from kcluster.wire.transaction_records import decode_key, decode_value
+from kcluster.wire.records.batches import BatchHeader
+from kcluster.wire.records.markers import Marker
+from kcluster.wire.records.transaction_records import decode_key, decode_value
 
 _E, _O = State.EMPTY, State.ONGOING
 _PC, _PA = State.PREPARE_COMMIT, State.PREPARE_ABORT

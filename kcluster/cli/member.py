@@ -13,7 +13,7 @@ import threading
 import time
 
 from kcluster.cli.main import run
-from kcluster.client import driver
+from kcluster.client.runners import driver
 from kcluster.errors import EXIT_USAGE, InvalidInput
 from kcluster.processes.worker import Interrupts
 

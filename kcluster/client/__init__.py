@@ -48,9 +48,9 @@ if TYPE_CHECKING:
     from kcluster.client.async_share_consumer import AsyncShareConsumer
     from kcluster.client.asynchronous import AsyncAdmin, AsyncConsumer, AsyncProducer
     from kcluster.client.consumer import Consumer
-    from kcluster.client.driver import Arrived, Lost, Transport
     from kcluster.client.producer import Producer
-    from kcluster.client.security import ClientSecurity
+    from kcluster.client.runners.driver import Arrived, Lost, Transport
+    from kcluster.client.security.settings import ClientSecurity
     from kcluster.client.share_consumer import ShareConsumer
     from kcluster.client.transactions import AsyncTransaction, Transaction
     from kcluster.client_core.admin import Ask, Operation, Pause
@@ -104,10 +104,10 @@ if TYPE_CHECKING:
         UsageError,
     )
     from kcluster.wire.acl import Acl, AclFilter
-    from kcluster.wire.compression import Compression
-    from kcluster.wire.message import Message
+    from kcluster.wire.codec.message import Message
     from kcluster.wire.messages.share_acknowledge import AcknowledgeType
-    from kcluster.wire.records import Header, Record
+    from kcluster.wire.records.batches import Header, Record
+    from kcluster.wire.records.compression import Compression
 
 __all__ = [
     "AcknowledgeType", "Acknowledged", "Acl", "AclFilter", "AclOperation", "AclPermissionType",

@@ -12,13 +12,13 @@ from __future__ import annotations
 
 from typing import Any, Final, TypeVar
 
-from kcluster.client.connect import Target
 from kcluster.client.generated.admin import AdminMethods
-from kcluster.client.interrupts import public
+from kcluster.client.runners.interrupts import public
+from kcluster.client.transport.connect import Target
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import ANY, OPERATION_MS, Operation
 from kcluster.client_core.exchange import Timeouts
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 
 GROUPS_MS: Final = 10_000
 """Timeout of commands that describe groups: how long a group may be without a coordinator."""

@@ -6,10 +6,10 @@ import os
 from typing import TypeVar, Unpack
 
 from kcluster.client.arguments import checked
-from kcluster.client.connect import Target, Where
-from kcluster.client.interrupts import uninterrupted
-from kcluster.client.running import OldNames, Runner, Waiting
-from kcluster.client.security import ClientSecurity
+from kcluster.client.runners.interrupts import uninterrupted
+from kcluster.client.runners.runner import OldNames, Runner, Waiting
+from kcluster.client.security.settings import ClientSecurity
+from kcluster.client.transport.connect import Target, Where
 from kcluster.client_core.admin import OPERATION_MS, AdminCore, Operation
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.pending_requests import Timeouts

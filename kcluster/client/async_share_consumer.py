@@ -11,9 +11,9 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
-from kcluster.client.driver import Transport
 from kcluster.client.generated.async_share_consumer import AsyncShareConsumerMethods
-from kcluster.client.running import Timeout
+from kcluster.client.runners.driver import Transport
+from kcluster.client.runners.runner import Timeout
 from kcluster.client_core.share_records import AcquiredRecord
 
 

@@ -24,19 +24,19 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any, TypeVar
 
 from kcluster.client.consumer_calls import LOOP_RECORDS
-from kcluster.client.driver import Transport
 from kcluster.client.generated.async_admin import AsyncAdminMethods
 from kcluster.client.generated.async_consumer import AsyncConsumerMethods
 from kcluster.client.generated.async_producer import AsyncProducerMethods
-from kcluster.client.interrupts import HELD, leave_shield, public, shielded
 from kcluster.client.producer_calls import SEND
+from kcluster.client.runners.driver import Transport
+from kcluster.client.runners.interrupts import HELD, leave_shield, public, shielded
 from kcluster.client.transactions import AsyncTransaction, initialize, send_offsets
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import ANY, Operation
 from kcluster.client_core.places import ConsumerRecord
 from kcluster.client_core.producer import Delivery
-from kcluster.wire.message import Message
-from kcluster.wire.records import Header
+from kcluster.wire.codec.message import Message
+from kcluster.wire.records.batches import Header
 
 T = TypeVar("T")
 

@@ -18,9 +18,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from kcluster.client.consumer_calls import LOOP_RECORDS
-from kcluster.client.driver import Transport
 from kcluster.client.generated.consumer import ConsumerMethods
-from kcluster.client.interrupts import uninterrupted
+from kcluster.client.runners.driver import Transport
+from kcluster.client.runners.interrupts import uninterrupted
 from kcluster.client_core.places import ConsumerRecord
 
 

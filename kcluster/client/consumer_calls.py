@@ -15,11 +15,11 @@ from typing import Any, Final, TypeVar, Unpack
 from kcluster.basics import clock
 from kcluster.basics.model import TopicPartition
 from kcluster.client.arguments import checked
-from kcluster.client.connect import Target, Where
 from kcluster.client.consumer_session import ConsumerSession, member_settings, subscription
-from kcluster.client.interrupts import call_program, public, uninterrupted
-from kcluster.client.running import CALLBACKS, OldNames, Runner, Timeout, Waiting
-from kcluster.client.security import ClientSecurity
+from kcluster.client.runners.interrupts import call_program, public, uninterrupted
+from kcluster.client.runners.runner import CALLBACKS, OldNames, Runner, Timeout, Waiting
+from kcluster.client.security.settings import ClientSecurity
+from kcluster.client.transport.connect import Target, Where
 from kcluster.client_core import group_operations, operations
 from kcluster.client_core.admin import OPERATION_MS, Operation
 from kcluster.client_core.consumer import ConsumerSettings, From
@@ -29,8 +29,8 @@ from kcluster.client_core.membership import CLASSIC, MembershipSettings
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.places import ConsumerRecord, Progress
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, TransactionAborted
-from kcluster.wire.record_search import Search
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
+from kcluster.wire.records.search import Search
 
 BEGINNING: Final = From()
 

@@ -22,15 +22,15 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics import clock
 from kcluster.basics.forks import HERE, not_here
-from kcluster.client.driver import Transport
 from kcluster.client.generated.producer import ProducerMethods
-from kcluster.client.interrupts import HELD, leave_shield, public, shielded, uninterrupted
 from kcluster.client.producer_calls import SEND, ProducerCalls
-from kcluster.client.running import CALLBACKS, Waiting
+from kcluster.client.runners.driver import Transport
+from kcluster.client.runners.interrupts import HELD, leave_shield, public, shielded, uninterrupted
+from kcluster.client.runners.runner import CALLBACKS, Waiting
 from kcluster.client.transactions import Transaction, initialize, send_offsets
 from kcluster.client_core.producer import Delivered, Delivery, Failed
 from kcluster.errors import ArgumentError
-from kcluster.wire.records import Header
+from kcluster.wire.records.batches import Header
 
 if TYPE_CHECKING:
     from kcluster.client.consumer import Consumer

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Final, Unpack
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.arguments import Arguments, checked
-from kcluster.client.connect import Target, Where
-from kcluster.client.driver import Transport
-from kcluster.client.interrupts import call_program, uninterrupted
-from kcluster.client.running import CALLBACKS, OldNames, Runner, Timeout, Waiting
-from kcluster.client.security import ClientSecurity
+from kcluster.client.runners.driver import Transport
+from kcluster.client.runners.interrupts import call_program, uninterrupted
+from kcluster.client.runners.runner import CALLBACKS, OldNames, Runner, Timeout, Waiting
+from kcluster.client.security.settings import ClientSecurity
+from kcluster.client.transport.connect import Target, Where
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.producer import (
@@ -27,8 +27,8 @@ from kcluster.client_core.producer import (
     ProducerSettings,
 )
 from kcluster.errors import ApiError, ErrorCode, InvalidInput
-from kcluster.wire.compression import Compression
-from kcluster.wire.records import Header
+from kcluster.wire.records.batches import Header
+from kcluster.wire.records.compression import Compression
 
 if TYPE_CHECKING:
     from kcluster.client.consumer_calls import ConsumerCalls

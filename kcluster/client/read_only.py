@@ -6,7 +6,7 @@ import re
 from typing import Final
 
 from kcluster.errors import InvalidInput
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.metadata import MetadataRequest
 
 READING: Final = re.compile(

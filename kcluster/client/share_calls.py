@@ -14,12 +14,18 @@ from typing import Final, Unpack
 from kcluster.basics.forks import not_here
 from kcluster.basics.model import TopicPartition
 from kcluster.client.arguments import checked
-from kcluster.client.connect import Target, Where
 from kcluster.client.consumer_session import new_member_id, subscription
-from kcluster.client.driver import STEP_MS_MAX
-from kcluster.client.interrupts import HELD, call_program, leave_shield, shielded, uninterrupted
-from kcluster.client.running import CALLBACKS, OldNames, Runner, Timeout, Waiting
-from kcluster.client.security import ClientSecurity
+from kcluster.client.runners.driver import STEP_MS_MAX
+from kcluster.client.runners.interrupts import (
+    HELD,
+    call_program,
+    leave_shield,
+    shielded,
+    uninterrupted,
+)
+from kcluster.client.runners.runner import CALLBACKS, OldNames, Runner, Timeout, Waiting
+from kcluster.client.security.settings import ClientSecurity
+from kcluster.client.transport.connect import Target, Where
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.share_consumer import ShareConsumerCore, ShareSettings

@@ -15,8 +15,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kcluster.client.generated.share_consumer import ShareConsumerMethods
-from kcluster.client.interrupts import uninterrupted
-from kcluster.client.running import Timeout
+from kcluster.client.runners.interrupts import uninterrupted
+from kcluster.client.runners.runner import Timeout
 from kcluster.client.share_calls import ShareCalls
 from kcluster.client_core.share_records import AcquiredRecord
 

@@ -13,9 +13,9 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
 from kcluster.basics import clock
-from kcluster.client.interrupts import uninterrupted
 from kcluster.client.producer_calls import ProducerCalls
-from kcluster.client.running import CALLBACKS, Timeout, Waiting
+from kcluster.client.runners.interrupts import uninterrupted
+from kcluster.client.runners.runner import CALLBACKS, Timeout, Waiting
 from kcluster.client_core.producer_transactions import State
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, TransactionAborted, UsageError
 

@@ -23,7 +23,7 @@ from typing import Any, Final, Generic, TypeVar
 from kcluster.client_core.exchange import Exchange, Outgoing, second_connection
 from kcluster.errors import ApiError, ErrorCode, KclusterError
 from kcluster.wire.apis import api_of
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataResponse
 

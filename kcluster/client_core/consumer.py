@@ -46,7 +46,7 @@ from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.fetch import FetchResponse, PartitionData
 from kcluster.wire.messages.list_offsets import ListOffsetsPartitionResponse, ListOffsetsResponse
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
 
 __all__ = ["ConsumerCore", "ConsumerRecord", "ConsumerSettings", "From", "Place"]
 

@@ -37,7 +37,7 @@ from kcluster.basics.model import TopicId, TopicPartition, by_topic
 from kcluster.client_core.coordination import NOT_YET, Coordination
 from kcluster.client_core.member import Member, MembershipSettings, Owner, State
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.consumer_group_heartbeat import (
     Assignment,
     ConsumerGroupHeartbeatRequest,

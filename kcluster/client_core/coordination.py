@@ -18,7 +18,7 @@ from typing import Any, Final
 from kcluster.client_core.exchange import TRANSIENT, Exchange, second_connection
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.apis import api_of
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.find_coordinator import (
     Coordinator,
     FindCoordinatorRequest,

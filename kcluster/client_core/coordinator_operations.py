@@ -17,7 +17,7 @@ from kcluster.client_core.exchange import METADATA_VERSION
 from kcluster.client_core.operations import Reason, answered, described, metadata_request, refuse
 from kcluster.client_core.results import GroupListing
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import find_coordinator as fc
 from kcluster.wire.messages.metadata import (
     MetadataResponse,

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.producer_id import NO_PRODUCER
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.records import BatchBuilder, read_records
+from kcluster.wire.records.batches import BatchBuilder, read_records
 
 
 @dataclass(frozen=True, slots=True)

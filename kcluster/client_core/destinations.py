@@ -16,8 +16,8 @@ from kcluster.client_core.deliveries import Batch, Delivery
 from kcluster.client_core.producer_id import NO_PRODUCER, ProducerId
 from kcluster.client_core.topic_view import TopicView
 from kcluster.errors import ErrorCode
-from kcluster.wire.compression import Compression
-from kcluster.wire.records import Header
+from kcluster.wire.records.batches import Header
+from kcluster.wire.records.compression import Compression
 
 SEQUENCE_MAX: Final = 0x7FFFFFFF
 """The next sequence number after this one is 0."""

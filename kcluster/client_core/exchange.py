@@ -31,7 +31,7 @@ from kcluster.client_core.pending_requests import (
 from kcluster.client_core.topic_view import Leader, TopicView
 from kcluster.errors import RETRIABLE, ApiError, ErrorCode
 from kcluster.wire.apis import api_of
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic, MetadataResponse
 
 __all__ = [

@@ -16,8 +16,8 @@ from kcluster.client_core.assigned_partition import AssignedPartition
 from kcluster.client_core.consumer_settings import ConsumerSettings
 from kcluster.client_core.fetched_batch import FetchedBatch
 from kcluster.client_core.places import ConsumerRecord
-from kcluster.wire.record_search import Search
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
+from kcluster.wire.records.search import Search
 
 
 class _GivenBack(FetchedBatch):

@@ -12,7 +12,7 @@ from kcluster.basics.model import ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.client_core.fetched_batch import OLD_FORMAT
 from kcluster.errors import ErrorCode, RemoteProtocolError
 from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, PartitionData
-from kcluster.wire.records import MAGIC, BatchHeader, batches, check_crc
+from kcluster.wire.records.batches import MAGIC, BatchHeader, batches, check_crc
 
 FETCH_VERSION: Final = 12
 """The last version that names topics. Later ones have topic ids in their place (KIP-516)."""

@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import Final
 
 from kcluster.errors import ErrorCode, RemoteProtocolError
-from kcluster.wire.record_search import Search
-from kcluster.wire.records import BatchHeader, Record, read_sized_parts
+from kcluster.wire.records.batches import BatchHeader, Record, read_sized_parts
+from kcluster.wire.records.search import Search
 
 BATCH_OVERHEAD_BYTES: Final = 500
 RECORD_OVERHEAD_BYTES: Final = 200

@@ -9,8 +9,8 @@ from kcluster.client_core import results as r
 from kcluster.client_core.membership import CLASSIC, CONSUMER
 from kcluster.client_core.results import SHARE, STREAMS
 from kcluster.errors import RemoteProtocolError
+from kcluster.wire.codec.message import Message
 from kcluster.wire.consumer_protocol import PROTOCOL_TYPE, decode_assignment
-from kcluster.wire.message import Message
 from kcluster.wire.messages import consumer_group_describe as cd
 from kcluster.wire.messages import describe_groups as de
 from kcluster.wire.messages import list_groups as ls

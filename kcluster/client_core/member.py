@@ -18,7 +18,7 @@ from kcluster.errors import ApiError, InvalidInput
 
 if TYPE_CHECKING:
     from kcluster.client_core.coordination import Coordination
-    from kcluster.wire.message import Message
+    from kcluster.wire.codec.message import Message
 
 CLASSIC: Final = "classic"
 CONSUMER: Final = "consumer"

@@ -39,13 +39,13 @@ from kcluster.client_core.coordination import NOT_YET, Coordination
 from kcluster.client_core.group_leader import GroupLeader
 from kcluster.client_core.member import CLASSIC, CONSUMER, Member, MembershipSettings, Owner, State
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
+from kcluster.wire.codec.message import Message
 from kcluster.wire.consumer_protocol import (
     PROTOCOL_TYPE,
     Subscription,
     decode_assignment,
     encode_subscription,
 )
-from kcluster.wire.message import Message
 from kcluster.wire.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from kcluster.wire.messages.join_group import (
     JoinGroupRequest,

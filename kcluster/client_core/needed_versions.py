@@ -16,8 +16,8 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
 from kcluster.wire.apis import api_of
-from kcluster.wire.plan import Field, Message, Struct, fields_of
-from kcluster.wire.types import WireType
+from kcluster.wire.codec.plan import Field, Message, Struct, fields_of
+from kcluster.wire.codec.types import WireType
 
 
 class Need(NamedTuple):

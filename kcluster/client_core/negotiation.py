@@ -22,7 +22,7 @@ from kcluster.client_core.exchange import Outgoing, broker_of_connection
 from kcluster.client_core.needed_versions import RELEASES, unmet_need
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.apis import METADATA, api_of
-from kcluster.wire.message import decode
+from kcluster.wire.codec.message import decode
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 
 API_VERSIONS_VERSION: Final = 3

@@ -18,7 +18,7 @@ from kcluster.client_core.consumer_settings import isolation_number
 from kcluster.client_core.exchange import ASK_AGAIN, METADATA_VERSION, TRANSIENT
 from kcluster.client_core.repetition import Repetition
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import create_partitions as cp
 from kcluster.wire.messages import create_topics as ct
 from kcluster.wire.messages import delete_records as dr

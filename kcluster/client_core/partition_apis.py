@@ -14,7 +14,7 @@ from kcluster.client_core import fetch_requests as fr
 from kcluster.client_core import offsets
 from kcluster.client_core.list_offsets import LIST_OFFSETS_VERSION, list_offsets_request
 from kcluster.client_core.operations import per_topic
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import fetch, produce
 from kcluster.wire.messages import offset_commit as oc
 

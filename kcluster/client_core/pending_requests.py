@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.waits import Waits
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 
 PAUSE_MS_MAX: Final = 500
 """The longest pause before a refused request is repeated."""

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 import msgspec
 
 from kcluster.basics.model import TopicPartition
-from kcluster.wire.records import Header, Record
+from kcluster.wire.records.batches import Header, Record
 
 
 class Place(enum.Enum):

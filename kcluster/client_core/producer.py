@@ -40,7 +40,7 @@ from kcluster.client_core.topic_view import TopicView
 from kcluster.client_core.unacknowledged import Unacknowledged
 from kcluster.errors import ErrorCode, RemoteProtocolError
 from kcluster.wire.messages.produce import PartitionProduceResponse, ProduceRequest, ProduceResponse
-from kcluster.wire.records import TRANSACTIONAL, Header
+from kcluster.wire.records.batches import TRANSACTIONAL, Header
 
 __all__ = ["Delivered", "Delivery", "Failed", "ProducerCore", "ProducerSettings"]
 

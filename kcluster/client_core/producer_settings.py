@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from kcluster.client_core.old_names import accepts_old_names
 from kcluster.errors import InvalidInput
-from kcluster.wire.compression import Compression
+from kcluster.wire.records.compression import Compression
 
 
 @accepts_old_names

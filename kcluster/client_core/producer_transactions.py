@@ -41,7 +41,7 @@ from kcluster.errors import (
     ProducerFenced,
     TransactionAborted,
 )
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.add_offsets_to_txn import (
     AddOffsetsToTxnRequest,
     AddOffsetsToTxnResponse,

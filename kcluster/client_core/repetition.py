@@ -21,9 +21,9 @@ from kcluster.client_core.exchange import TRANSIENT
 from kcluster.client_core.pending_requests import PAUSE_MS_MAX
 from kcluster.errors import ErrorCode
 from kcluster.wire.apis import api_of
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
+from kcluster.wire.codec.types import ZERO_UUID
 from kcluster.wire.messages.delete_topics import DeleteTopicsRequest
-from kcluster.wire.types import ZERO_UUID
 
 FIRST_PAUSE_MS: Final = 20
 """The pause doubles with each attempt, up to PAUSE_MS_MAX."""

@@ -37,7 +37,7 @@ from kcluster.client_core.share_session import (
 )
 from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError, ErrorCode, InvalidInput
-from kcluster.wire.error_answers import refusal
+from kcluster.wire.error_responses import refusal
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.messages.share_fetch import ShareFetchRequest
 

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.exchange import Exchange
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.messages.share_fetch import ShareFetchRequest, ShareFetchResponse
 

@@ -23,7 +23,7 @@ from kcluster.client_core.coordinator_operations import (
 from kcluster.client_core.exchange import NOT_THE_LEADER
 from kcluster.client_core.operations import per_topic, refuse
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import alter_share_group_offsets as ao
 from kcluster.wire.messages import delete_share_group_offsets as do
 from kcluster.wire.messages import describe_share_group_offsets as so

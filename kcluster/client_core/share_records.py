@@ -22,7 +22,7 @@ from kcluster.client_core.places import ConsumerRecord
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.messages.share_fetch import PartitionData
-from kcluster.wire.records import Record, batches, check_crc, read_sized_parts
+from kcluster.wire.records.batches import Record, batches, check_crc, read_sized_parts
 
 END: Final = 1 << 63
 """Above every offset."""

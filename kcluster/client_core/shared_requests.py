@@ -18,7 +18,7 @@ from kcluster.client_core.partition_apis import FETCHES, PRODUCE, PartitionApi
 from kcluster.errors import DENIALS, RETRIABLE, ErrorCode, error_name
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.produce import PartitionProduceResponse
-from kcluster.wire.records import LENGTH_OVERHEAD
+from kcluster.wire.records.batches import LENGTH_OVERHEAD
 
 PATIENCE: Final = Timeouts(request_ms=30_000, topic_ms=5_000, metadata_ms=5_000)
 GIVE_UP_MS: Final = 120_000

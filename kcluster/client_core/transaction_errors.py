@@ -13,7 +13,7 @@ import enum
 from typing import Final
 
 from kcluster.errors import RETRIABLE, ErrorCode
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from kcluster.wire.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
 from kcluster.wire.messages.end_txn import EndTxnRequest

@@ -17,7 +17,7 @@ from kcluster.client_core.coordination import Coordination
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.producer_id import ProducerId
 from kcluster.errors import RETRIABLE, ErrorCode
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.txn_offset_commit import (
     TxnOffsetCommitRequest,

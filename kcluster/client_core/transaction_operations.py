@@ -26,7 +26,7 @@ from kcluster.client_core.coordinator_operations import (
 )
 from kcluster.client_core.operations import Reason, at_leaders, per_topic, refuse, topics
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import describe_producers as dp
 from kcluster.wire.messages import describe_transactions as dt
 from kcluster.wire.messages import init_producer_id as ip

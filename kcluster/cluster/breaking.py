@@ -11,7 +11,7 @@ from kcluster.cluster.chaos import Chaos
 from kcluster.cluster.faults import BegunFault, Faults
 from kcluster.cluster.roles import Role
 from kcluster.cluster.running import RunningCluster
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 
 ENDED: Final = ("stopped", "killed", "failed")
 """The states of processes that `start` starts."""

@@ -24,16 +24,16 @@ from kcluster.cluster.topic import Topic
 from kcluster.cluster.waiting import WAIT_S, WaitingMethods
 from kcluster.config.values import texts
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput, UsageError
-from kcluster.processes import certificates
+from kcluster.processes.datadir import certificates
+from kcluster.processes.datadir.snapshot_files import list_snapshots
 from kcluster.processes.launch import Launch
 from kcluster.processes.schemas import checked_directory, register
-from kcluster.processes.snapshot_files import list_snapshots
 from kcluster.supervisor_client.cleanup import CleanedPartition, clean_up
 from kcluster.supervisor_client.find import locate, read_cluster, running_cluster
 from kcluster.supervisor_client.mechanisms import parse_mechanisms
 from kcluster.supervisor_client.wording import Reader, checked_configs, command, worded_for
-from kcluster.wire import control as c
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus.events import ClusterEvent
 
 LINES: Final = msgspec.json.Decoder(c.Line)
 

@@ -11,9 +11,9 @@ from functools import cached_property
 from typing import Final
 
 from kcluster.client.admin import QUOTA_MS, Admin
-from kcluster.client.connect import Where, over_bus
 from kcluster.client.producer import Producer
-from kcluster.client.security import ClientSecurity
+from kcluster.client.security.settings import ClientSecurity
+from kcluster.client.transport.connect import Where, over_bus
 from kcluster.client_core.exchange import Timeouts
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.cluster.process_connections import ProcessConnections

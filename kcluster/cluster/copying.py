@@ -10,7 +10,7 @@ from kcluster.cluster.running import RunningCluster
 from kcluster.errors import ArgumentError
 
 if TYPE_CHECKING:
-    from kcluster.client.security import ClientSecurity
+    from kcluster.client.security.settings import ClientSecurity
     from kcluster.tools.copy.report import Report
 
 

@@ -16,9 +16,9 @@ from typing import Self, TypeAlias
 
 import msgspec
 
-from kcluster.wire import control as c
-from kcluster.wire.faults import ActiveFault, ClientFault, DiskFault, Fault, parse_link
-from kcluster.wire.request_fault import RequestFault
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus.faults import ActiveFault, ClientFault, DiskFault, Fault, parse_link
+from kcluster.wire.bus.request_fault import RequestFault
 
 Command: TypeAlias = Callable[[c.SetFault | c.Heal], c.Done]
 """Has the supervisor carry out a command."""

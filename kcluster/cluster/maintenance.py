@@ -16,7 +16,7 @@ from kcluster.cluster.roles import PartitionName
 from kcluster.cluster.running import RunningCluster
 from kcluster.cluster.waiting import WAIT_S
 from kcluster.errors import ArgumentError
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 
 REASSIGN_S: Final = 600.0
 

@@ -20,7 +20,7 @@ from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, Cluste
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.observe.clients import client_text
 from kcluster.wire.acl import AclFilter
-from kcluster.wire.monitoring import ClientConnection
+from kcluster.wire.bus.monitoring import ClientConnection
 
 if TYPE_CHECKING:
     from kcluster.client.admin import Admin

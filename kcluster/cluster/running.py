@@ -18,11 +18,11 @@ from kcluster.errors import InvalidInput, UsageError
 from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.clients import connected_clients
 from kcluster.observe.snapshot import ClusterSnapshot
-from kcluster.processes.journal import read_events
+from kcluster.processes.datadir.journal import read_events
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import ClusterFile, read_cluster, security_dir
-from kcluster.wire.events import ClusterEvent
-from kcluster.wire.monitoring import ClientConnection
+from kcluster.wire.bus.events import ClusterEvent
+from kcluster.wire.bus.monitoring import ClientConnection
 from kcluster.wire.security import Security
 
 

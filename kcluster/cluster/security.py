@@ -10,7 +10,7 @@ from kcluster.client_core.credentials import WITH_PASSWORD
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.signin.scram import credential_of, salted_password
 from kcluster.errors import ArgumentError, InvalidInput
-from kcluster.processes import certificates
+from kcluster.processes.datadir import certificates
 from kcluster.supervisor_client.find import ClusterFile
 from kcluster.supervisor_client.passwords import (
     ADMIN,
@@ -96,7 +96,7 @@ def show_certificate(security_dir: Path, cluster: ClusterFile, kind: str) -> Non
         raise ArgumentError(
             f"{kind!r} is not a certificate", f"possible are {', '.join(certificates.KINDS)}"
         )
-    from kcluster.processes.issuing import issue_for_brokers  # noqa: PLC0415 - takes 140 ms
+    from kcluster.processes.datadir.certificate_authority import issue_for_brokers  # noqa: PLC0415 - takes 140 ms
 
     issue_for_brokers(
         security_dir,

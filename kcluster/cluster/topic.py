@@ -11,7 +11,7 @@ from kcluster.basics.model import TopicPartition, counted
 from kcluster.client_core.places import ConsumerRecord, From, Place
 from kcluster.cluster.connections import PATIENCE
 from kcluster.cluster.roles import find_partition
-from kcluster.wire.records import Header
+from kcluster.wire.records.batches import Header
 
 if TYPE_CHECKING:
     from kcluster.client.consumer import Consumer

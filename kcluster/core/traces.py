@@ -16,7 +16,7 @@ class Cause:
     """Why the controller fenced a broker, elected a leader or changed an ISR.
 
     Journals contain these values, and tools read them, so they must not change. The texts for users
-    are in `kcluster/processes/chronicle.py` and `kcluster/observe/causes.py`.
+    are in `kcluster/processes/supervisor/event_texts.py` and `kcluster/observe/causes.py`.
     """
 
     PROCESS_ENDED: Final = "died"

@@ -22,7 +22,7 @@ from typing import Any, Protocol
 import msgspec
 
 from kcluster.core.cluster_clock import REAL_TIME, ClusterClock
-from kcluster.wire.bus import Message
+from kcluster.wire.bus.servers import Message
 
 Buffer = bytes | bytearray | memoryview
 

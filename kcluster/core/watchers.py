@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 
 from kcluster.core.turn import Timer, Turn
-from kcluster.wire.monitoring import Watch
+from kcluster.wire.bus.monitoring import Watch
 
 WATCHERS_MAX: Final = 64
 INTERVAL_MS_MIN: Final = 50

@@ -39,8 +39,9 @@ from kcluster.observe.snapshot import (
     SupervisorStatus,
 )
 from kcluster.supervisor_client.control import BusClient, ControlClient, running_brokers
-from kcluster.wire import bus, monitoring
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus import monitoring
+from kcluster.wire.bus import servers as bus
 
 SECOND_REQUEST_MS = 3_000
 """The timeout of a second request to brokers that run but did not respond within REQUEST_MS."""

@@ -28,7 +28,7 @@ from kcluster.observe.process_history import (
     decision,
     ms,
 )
-from kcluster.wire.events import (
+from kcluster.wire.bus.events import (
     ClusterEvent,
     first_after_loss,
     isr_text,

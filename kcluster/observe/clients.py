@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kcluster.supervisor_client.control import BusClient, ControlClient, running_brokers
-from kcluster.wire import monitoring
+from kcluster.wire.bus import monitoring
 from kcluster.wire.security import ANONYMOUS
 
 

@@ -13,7 +13,7 @@ from typing import Final, TypeVar, get_args
 import msgspec
 
 from kcluster.core.traces import AnyTrace, Trace
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 
 
 class Action(msgspec.Struct, frozen=True):

@@ -15,9 +15,9 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.observe.build_status import read_image
 from kcluster.observe.timeline import STAGES, Timeline
 from kcluster.supervisor_client.control import BusClient, ControlClient
-from kcluster.wire import bus
-from kcluster.wire import control as c
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus.events import ClusterEvent
 
 PATIENCE_MS = 200
 """How often the deadline is checked while no events arrive."""

@@ -18,8 +18,8 @@ from kcluster.observe.event_traces import (
     Started,
     describes_slow_disk,
 )
-from kcluster.wire.events import ClusterEvent
-from kcluster.wire.faults import DiskFault, LinkFault, parse_disks, parse_link
+from kcluster.wire.bus.events import ClusterEvent
+from kcluster.wire.bus.faults import DiskFault, LinkFault, parse_disks, parse_link
 
 STRIKES: Final = frozenset({"Signalled", "Asked", "Paused", "FaultSet", "ClockAdvanced"})
 """The events with which a command breaks something. `Died` is not one of them: it follows a

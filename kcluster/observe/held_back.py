@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.wire import monitoring
+from kcluster.wire.bus import monitoring
 
 UNREPORTED_MS: Final = 3_000
 """When the last record of an open transaction is older than this, its coordinator should have

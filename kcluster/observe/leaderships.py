@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from kcluster.core.traces import BecameLeader
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 
 UNSAFE_SOURCES: Final = ("unclean", "lossy")
 """Values of `Elected.source` after which committed records may be missing."""

@@ -29,7 +29,7 @@ from kcluster.observe.snapshot import (
     PartitionStatus,
 )
 from kcluster.wire.apis import APIS
-from kcluster.wire.monitoring import REQUEST_BOUNDS_MS, Counters
+from kcluster.wire.bus.monitoring import REQUEST_BOUNDS_MS, Counters
 
 T = TypeVar("T")
 Family = TypeVar("Family", GaugeMetricFamily, CounterMetricFamily)

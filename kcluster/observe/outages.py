@@ -22,8 +22,8 @@ from kcluster.observe.event_traces import trace_of
 from kcluster.observe.fault_history import parse_fault
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.observe.timeline import Timeline, Victim
-from kcluster.wire.control import Moment
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.control import Moment
+from kcluster.wire.bus.events import ClusterEvent
 
 OUTAGES_MAX: Final = 100
 EVENTS_MAX: Final = 500

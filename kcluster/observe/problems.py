@@ -8,7 +8,7 @@ import msgspec
 
 from kcluster.basics.model import COORDINATOR, counted
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 
 
 class PartitionCounts(msgspec.Struct):

@@ -22,7 +22,7 @@ from kcluster.observe.event_traces import (
     trace_of,
 )
 from kcluster.observe.fault_history import FaultHistory
-from kcluster.wire.events import NO_BROKER, ClusterEvent
+from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
 
 UNKNOWN = "cause not in the journal"
 

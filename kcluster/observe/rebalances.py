@@ -27,7 +27,7 @@ from kcluster.observe.causes import Change, explain
 from kcluster.observe.event_traces import trace_of
 from kcluster.observe.process_history import Clock
 from kcluster.observe.redeliveries import ReturnedRecords, returned_records
-from kcluster.wire.events import ClusterEvent, first_after_loss
+from kcluster.wire.bus.events import ClusterEvent, first_after_loss
 
 TYPES: Final = frozenset({"group", "member", "share"})
 """The types of the events about groups."""

@@ -17,7 +17,7 @@ from kcluster.basics.model import counted, printable
 from kcluster.core import traces as t
 from kcluster.core.rebalance_texts import offsets_text, return_text
 from kcluster.observe.event_traces import trace_of
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 
 TYPE: Final = "share"
 """The type of the events about such records."""

@@ -11,7 +11,7 @@ from typing import Final
 from kcluster.basics.model import TopicPartition, member_name
 from kcluster.core.rebalance_texts import offsets_text, span_text
 from kcluster.supervisor_client.control import BusClient, ControlClient, running_brokers
-from kcluster.wire.monitoring import DescribeShares, SharePartitionState, ShareRange, Shares
+from kcluster.wire.bus.monitoring import DescribeShares, SharePartitionState, ShareRange, Shares
 
 ACQUIRED: Final = "acquired"
 AVAILABLE: Final = "available"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kcluster.wire.monitoring import Shortage
+from kcluster.wire.bus.monitoring import Shortage
 
 
 def shortage_texts(broker: int, shortages: Iterable[Shortage]) -> list[str]:

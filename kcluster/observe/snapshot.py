@@ -13,9 +13,9 @@ import msgspec
 
 from kcluster.basics.model import NO_LEADER
 from kcluster.observe.held_back import HeldBack
-from kcluster.wire import monitoring
-from kcluster.wire.control import RegistryStatus
-from kcluster.wire.faults import ActiveFault
+from kcluster.wire.bus import monitoring
+from kcluster.wire.bus.control import RegistryStatus
+from kcluster.wire.bus.faults import ActiveFault
 from kcluster.wire.security import Security
 
 SCHEMA = 1

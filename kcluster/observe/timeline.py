@@ -25,9 +25,9 @@ from kcluster.basics.model import COORDINATOR, NO_LEADER, TopicPartition
 from kcluster.core import traces as t
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.observe.event_traces import Died, Ready, trace_of
-from kcluster.wire.bus import ProcessState
-from kcluster.wire.control import Moment
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.control import Moment
+from kcluster.wire.bus.events import ClusterEvent
+from kcluster.wire.bus.servers import ProcessState
 
 STAGES = ("detected", "elected", "recovered")
 """Stages that `kill-broker --wait` accepts, in the order in which they are reached."""

@@ -32,9 +32,10 @@ from kcluster.supervisor_client.control import (
     make_dealer,
 )
 from kcluster.supervisor_client.find import running_cluster
-from kcluster.wire import bus, monitoring
-from kcluster.wire import control as c
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus import monitoring
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus.events import ClusterEvent
 from kcluster.world import process_table
 
 LEASE_MS = 10_000

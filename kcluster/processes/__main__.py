@@ -1,7 +1,7 @@
 """`python -m kcluster.processes` runs a supervisor, from its start to its exit.
 
 The program that starts it (the command line, the library or a test) writes a request to it as one
-line of JSON, and reads lines of progress: see `wire/control.py`. It may start the supervisor before
+line of JSON, and reads lines of progress: see `wire/bus/control.py`. It may start the supervisor before
 it knows the request, because the imports take longer than parsing a command line.
 """
 
@@ -14,8 +14,8 @@ from kcluster.processes import (
     inherited,
     lean_start,  # noqa: F401 - before anything imports asyncio
 )
-from kcluster.processes.spawner import Spawner
-from kcluster.processes.zygote import ENTRIES
+from kcluster.processes.servers.zygote import ENTRIES
+from kcluster.processes.supervisor.spawner import Spawner
 from kcluster.world import platform
 
 
@@ -28,7 +28,7 @@ def main() -> int:
     is_portable = bool(os.environ.get("KCLUSTER_PORTABLE"))
     spawner = Spawner.fork(list(ENTRIES.values()), is_portable=is_portable)
     # Import the supervisor's own code now, while the zygote imports that of the servers.
-    from kcluster.processes.startup import serve  # noqa: PLC0415
+    from kcluster.processes.supervisor.startup import serve  # noqa: PLC0415
 
     return serve(spawner)
 

@@ -11,11 +11,9 @@ from kcluster.basics.model import COORDINATOR, counted
 from kcluster.errors import UsageError
 from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.snapshot import ClusterSnapshot
-from kcluster.processes import certificates
 from kcluster.processes.check_machine import OK, WARNING, WRONG, Finding
-from kcluster.processes.listeners import broker_port_problem, check_hosts
-from kcluster.processes.sockets import left_by_older_versions
-from kcluster.processes.workdir import (
+from kcluster.processes.datadir import certificates
+from kcluster.processes.datadir.workdir import (  # fmt: skip
     ClusterFile,
     holder,
     is_locked,
@@ -23,7 +21,9 @@ from kcluster.processes.workdir import (
     locate,
     process_name,
     read_cluster,
-)  # fmt: skip
+)
+from kcluster.processes.network.listeners import broker_port_problem, check_hosts
+from kcluster.processes.network.sockets import left_by_older_versions
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect, data_missing, is_data_missing, security_dir
 

@@ -18,7 +18,7 @@ import msgspec
 
 import kcluster
 from kcluster.basics.extras import EXTRAS, install_command, package_of
-from kcluster.processes.sockets import SOCKET_PATH_MAX, bases
+from kcluster.processes.network.sockets import SOCKET_PATH_MAX, bases
 
 OK: Final = "ok"
 WARNING: Final = "warning"

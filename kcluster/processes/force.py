@@ -7,8 +7,8 @@ from pathlib import Path
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
-from kcluster.processes.directories import remove_left_over
-from kcluster.processes.workdir import Workdir, process_name
+from kcluster.processes.datadir.directories import remove_left_over
+from kcluster.processes.datadir.workdir import Workdir, process_name
 from kcluster.supervisor_client.find import holder, read_cluster
 from kcluster.world import process_table
 

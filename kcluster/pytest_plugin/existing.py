@@ -23,9 +23,9 @@ from typing import Any, Final, NoReturn
 import pytest
 
 from kcluster.basics.model import address_text
-from kcluster.client import properties
-from kcluster.client.connect import parse_bootstrap
-from kcluster.client.security import ClientSecurity
+from kcluster.client.security import properties
+from kcluster.client.security.settings import ClientSecurity
+from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.cluster import Cluster, ClusterTimeout, Topic
 from kcluster.cluster.connections import Connections
 from kcluster.cluster.reset import topic_exists

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from kcluster.client.security import ClientSecurity
+from kcluster.client.security.settings import ClientSecurity
 from kcluster.supervisor_client.client_settings import ClientSettings
 from kcluster.wire.security import Security
 

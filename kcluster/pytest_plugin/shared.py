@@ -10,7 +10,7 @@ from kcluster.basics import clock
 from kcluster.cluster import Cluster
 from kcluster.errors import KclusterError
 from kcluster.observe.clients import client_text
-from kcluster.wire.monitoring import ClientConnection
+from kcluster.wire.bus.monitoring import ClientConnection
 
 CLOSING_S: Final = 0.2
 """How much later a broker may learn that a client has closed its connection."""

@@ -22,13 +22,13 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from kcluster.basics.model import COORDINATOR
-from kcluster.client.access import Access, secured
 from kcluster.client.admin import Admin
-from kcluster.client.security import ClientSecurity
+from kcluster.client.security.access import Access, secured
+from kcluster.client.security.settings import ClientSecurity
+from kcluster.client_core.authentication import SaslExchange
 from kcluster.client_core.credentials import OAUTHBEARER, PLAIN, WITH_PASSWORD, Credentials
 from kcluster.client_core.mechanisms import Refused
 from kcluster.client_core.security_operations import describe_acls_at
-from kcluster.client_core.sign_in import SaslExchange
 from kcluster.config.principal_rules import parse_rules, user_of
 from kcluster.config.settings import Settings
 from kcluster.core.metadata.acls import Acls, Authorizer, Client
@@ -41,10 +41,10 @@ from kcluster.supervisor_client.find import ClusterFile, security_dir
 from kcluster.supervisor_client.listeners import local_host
 from kcluster.supervisor_client.passwords import registry_token_file
 from kcluster.wire.acl import AclFilter, Operation, Pattern, Resource
+from kcluster.wire.bus.control import ProcessInfo
 from kcluster.wire.certificate_names import subject_of
-from kcluster.wire.control import ProcessInfo
 from kcluster.wire.security import ANONYMOUS
-from kcluster.world.handshakes import Certificates
+from kcluster.world.tcp.handshakes import Certificates
 
 BROKER_S: Final = 3
 """How long the registry waits for each response of a broker."""

@@ -27,9 +27,9 @@ import msgspec
 
 from kcluster.basics import clock
 from kcluster.basics.model import printable
-from kcluster.client import access
-from kcluster.client.local_user import local_security
-from kcluster.client.security import ClientSecurity
+from kcluster.client.security import access
+from kcluster.client.security.local_user import local_security
+from kcluster.client.security.settings import ClientSecurity
 from kcluster.errors import (
     ConnectionOptions,
     InvalidInput,

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 import msgspec
 
-from kcluster.client.running import Deadline
+from kcluster.client.runners.runner import Deadline
 from kcluster.registry.errors import Code, RegistryError
 from kcluster.registry.formats.schema import TEXT_BYTES_MAX
 from kcluster.registry.request import Request
@@ -28,7 +28,7 @@ from kcluster.registry.store import Store
 from kcluster.world.host_header import is_own_host
 
 if TYPE_CHECKING:
-    from kcluster.client.connect import Target
+    from kcluster.client.transport.connect import Target
 
 CONTENT_TYPE: Final = "application/vnd.schemaregistry.v1+json"
 

@@ -18,8 +18,8 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final, TypeVar
 
 from kcluster.client.admin import Admin, admin_for
-from kcluster.client.connect import Target
-from kcluster.client.running import Deadline
+from kcluster.client.runners.runner import Deadline
+from kcluster.client.transport.connect import Target
 from kcluster.client_core.admin import Operation
 from kcluster.client_core.exchange import Timeouts
 from kcluster.errors import ApiError, ErrorCode, KclusterError, UsageError

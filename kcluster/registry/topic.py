@@ -21,7 +21,7 @@ from kcluster.client_core.exchange import ASK_AGAIN
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.registry.records import Entry
 from kcluster.wire.messages import produce as p
-from kcluster.wire.records import Record, build_batch, read_records
+from kcluster.wire.records.batches import Record, build_batch, read_records
 
 TOPIC: Final = "_schemas"
 PARTITION: Final = TopicPartition(TOPIC, 0)

@@ -23,7 +23,7 @@ from kcluster.registry.client import Missing, RegistryClient, RequestFailed, Unr
 from kcluster.registry.formats import json_text
 from kcluster.registry.formats.cache import LruCache
 from kcluster.registry.formats.schema import InvalidValue, Schema
-from kcluster.wire.records import Header, Record
+from kcluster.wire.records.batches import Header, Record
 
 KEY_HEADER: Final = "__key_schema_id"
 VALUE_HEADER: Final = "__value_schema_id"

@@ -31,7 +31,7 @@ from kcluster.core.metadata.quotas import (
     entity_of,
 )
 from kcluster.errors import ErrorCode
-from kcluster.sim.admin import (
+from kcluster.sim.clients.admin import (
     alter_config,
     alter_quota,
     create_topic,
@@ -41,8 +41,8 @@ from kcluster.sim.admin import (
     reassign,
     throttle,
 )
-from kcluster.sim.clients import Producer, SimClient, Sleep, Step, Task
-from kcluster.sim.consumer import Consumer
+from kcluster.sim.clients.consumer import Consumer
+from kcluster.sim.clients.raw import Producer, SimClient, Sleep, Step, Task
 from kcluster.wire.security import ANONYMOUS
 
 BRIEF: Final = "brief"

@@ -37,8 +37,8 @@ from kcluster.sim.process import (
 )
 from kcluster.sim.scheduler import MS, Scheduler, draw
 from kcluster.sim.world import SimWorld
-from kcluster.wire import bus
-from kcluster.wire.clock_moves import MoveClock
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus.clock_moves import MoveClock
 
 SUPERVISOR_INCARNATION = 1
 CLIENT_DELAY_US = (50, 200)

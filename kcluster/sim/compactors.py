@@ -15,7 +15,7 @@ from kcluster.core.turn import DiskOperation
 from kcluster.errors import CorruptLogError
 from kcluster.sim.process import Process
 from kcluster.sim.scheduler import Scheduler, draw
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 
 KILLED_STATUS = -9
 FAILED_STATUS = 78

@@ -13,7 +13,7 @@ from kcluster.core.log.segment import LOG
 from kcluster.errors import CorruptLogError
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.disk import SECTOR_BYTES, Operation, SimDisk
-from kcluster.wire.batch_header import last_offset_of, size_of
+from kcluster.wire.records.batch_header import last_offset_of, size_of
 
 POWER: Final = "power"
 CORRUPT: Final = "corrupt"

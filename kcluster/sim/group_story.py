@@ -21,8 +21,8 @@ from typing import Any
 
 from kcluster.basics.model import TopicPartition
 from kcluster.errors import ErrorCode
-from kcluster.sim.clients import RETRY_BACKOFF_MS, Call, SimClient, Sleep, Step, Task
-from kcluster.wire.message import Message
+from kcluster.sim.clients.raw import RETRY_BACKOFF_MS, Call, SimClient, Sleep, Step, Task
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.heartbeat import HeartbeatRequest
 from kcluster.wire.messages.join_group import JoinGroupRequest, JoinGroupRequestProtocol

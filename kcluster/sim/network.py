@@ -19,7 +19,7 @@ import msgspec
 
 from kcluster.core.turn import Buffer
 from kcluster.sim.scheduler import Scheduler, draw
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 
 HELD_MESSAGES_MAX = 1000
 """How many messages wait for a process that does not run. The oldest ones are dropped first."""

@@ -14,11 +14,11 @@ from random import Random
 from typing import Final
 
 from kcluster.config import RACK_AWARE_SELECTOR
+from kcluster.sim.clients.group_members import GROUP_SETTINGS
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.cores import SELECTOR
 from kcluster.sim.disk_faults import CORRUPT, POWER
 from kcluster.sim.faults import KILL_COMPACTOR, KINDS
-from kcluster.sim.group_clients import GROUP_SETTINGS
 from kcluster.sim.network import Weather
 from kcluster.sim.role_faults import ON_ROLES
 

@@ -19,8 +19,8 @@ import msgspec
 
 import kcluster
 from kcluster.errors import InvalidInput, UsageError
+from kcluster.sim.checks.rare import RARE_STATES
 from kcluster.sim.faults import KINDS
-from kcluster.sim.rare import RARE_STATES
 from kcluster.sim.trial import Failure, Outcome, Trial
 
 SCHEMA = 1

@@ -24,7 +24,7 @@ from kcluster.basics.model import (
     TopicPartition,
 )
 from kcluster.check.history import History
-from kcluster.sim.clients import Call, SimClient
+from kcluster.sim.clients.raw import Call, SimClient
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.network import Loss
 from kcluster.wire.messages.elect_leaders import ElectLeadersRequest

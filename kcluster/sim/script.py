@@ -39,20 +39,20 @@ from kcluster.check.history import History
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.core.traces import GroupsLoaded, MemberTrace, ReadingBegun
 from kcluster.errors import ErrorCode
-from kcluster.sim.admin import create_topic, delete_topic, reassign
-from kcluster.sim.clients import Call, Producer, SimClient, Task, metadata_request
+from kcluster.sim.checks.watch import Watch, batches_of, replica_seen
+from kcluster.sim.clients.admin import create_topic, delete_topic, reassign
+from kcluster.sim.clients.consumer import Consumer
+from kcluster.sim.clients.raw import Call, Producer, SimClient, Task, metadata_request
 from kcluster.sim.cluster import NotReached, SimCluster
-from kcluster.sim.consumer import Consumer
 from kcluster.sim.cores import make_broker, make_controller
 from kcluster.sim.group_story import GroupStory, named, parse_partition
 from kcluster.sim.network import Loss, Weather
 from kcluster.sim.process import Process
 from kcluster.sim.scheduler import MS
-from kcluster.sim.watch import Watch, batches_of, replica_seen
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages import fetch as f
 from kcluster.wire.messages import offset_for_leader_epoch as fe
-from kcluster.wire.records import batches, read_records
+from kcluster.wire.records.batches import batches, read_records
 
 INDENT = "    "
 BOUND_MS = 30_000

@@ -29,25 +29,25 @@ from kcluster.basics.model import (
 from kcluster.check.anomalies import Anomalies, find
 from kcluster.check.history import History
 from kcluster.sim import options as drawing
-from kcluster.sim.admin import create_topic
 from kcluster.sim.changes import BRIEF, CHURN, REPLICAS, WIDE, Changes
-from kcluster.sim.clients import Producer, SimClient
+from kcluster.sim.checks.rare import RareStates
+from kcluster.sim.checks.transactional_offsets import check_numbers
+from kcluster.sim.checks.verdict import Verdict
+from kcluster.sim.checks.watch import Watch
+from kcluster.sim.clients.admin import create_topic
+from kcluster.sim.clients.consumer import Consumer
+from kcluster.sim.clients.consumer_group_plan import ConsumerGroupPlan
+from kcluster.sim.clients.consumer_groups import begin as begin_consumer_group
+from kcluster.sim.clients.group_members import GroupLoad, GroupPlan
+from kcluster.sim.clients.raw import Producer, SimClient
+from kcluster.sim.clients.share_groups import ShareLoad
+from kcluster.sim.clients.transactions import MANY_SEGMENTS, PARTITIONS, PAYMENTS, TransactionLoad
+from kcluster.sim.clients.writer import Writer
 from kcluster.sim.cluster import CoreArguments, SimCluster
-from kcluster.sim.consumer import Consumer
-from kcluster.sim.consumer_group_plan import ConsumerGroupPlan
-from kcluster.sim.consumer_groups import begin as begin_consumer_group
 from kcluster.sim.cores import RACKS, SELECTOR, make_broker, make_controller
 from kcluster.sim.faults import Faults
-from kcluster.sim.group_clients import GroupLoad, GroupPlan
 from kcluster.sim.options import Options
-from kcluster.sim.rare import RareStates
 from kcluster.sim.scheduler import MS
-from kcluster.sim.share_groups import ShareLoad
-from kcluster.sim.transactional_offsets import check_numbers
-from kcluster.sim.transactions import MANY_SEGMENTS, PARTITIONS, PAYMENTS, TransactionLoad
-from kcluster.sim.verdict import Verdict
-from kcluster.sim.watch import Watch
-from kcluster.sim.writer import Writer
 
 START_BOUND_MS = 20_000
 CONVERGE_BOUND_MS = 60_000

@@ -27,8 +27,8 @@ from kcluster.check.seen import InvariantViolated
 from kcluster.errors import InvalidInput
 from kcluster.sim.cluster import NotReached, StepLimit
 from kcluster.sim.faults import Fault
-from kcluster.sim.mutant import Mutant
-from kcluster.sim.mutants import ALL_MUTANTS
+from kcluster.sim.mutants.catalog import ALL_MUTANTS
+from kcluster.sim.mutants.mutant import Mutant
 from kcluster.sim.simulation import Result, Simulation
 
 FAULT_MS = 12_000

@@ -34,7 +34,7 @@ from kcluster.core.turn import (
 from kcluster.sim.disk import SimDisk, Syncing
 from kcluster.sim.network import Frames, Network
 from kcluster.sim.scheduler import MS, Scheduler, draw
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 
 WALL_START_MS = 1_750_000_000_000
 """The wall time at the start of every simulation, in ms since the epoch."""

@@ -13,7 +13,7 @@ import msgspec
 from kcluster.basics import clock
 from kcluster.basics.model import TopicPartition, counted, time_text
 from kcluster.supervisor_client.control import BusClient, ControlClient, running_brokers
-from kcluster.wire.cleanup import CleanedLog, CleanedUp, CleanUp, Kept
+from kcluster.wire.bus.cleanup import CleanedLog, CleanedUp, CleanUp, Kept
 
 PAUSE_S: Final = 0.05
 """How long to wait before the brokers are asked again."""

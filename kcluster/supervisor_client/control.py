@@ -1,6 +1,6 @@
 """Sends requests to the supervisor and to the server processes of a running cluster.
 
-    ControlClient  DEALER -> supervisor's ROUTER     commands of `wire/control.py`
+    ControlClient  DEALER -> supervisor's ROUTER     commands of `wire/bus/control.py`
     BusClient      DEALER -> inbox of one server     a bus message and its response
 
 The command line, the library and tests use it. All methods are synchronous and have a timeout.
@@ -24,9 +24,9 @@ from kcluster.basics.forks import see_fork, watch
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import COORDINATOR
 from kcluster.errors import NotRunning, TimedOut
-from kcluster.wire import bus
-from kcluster.wire import control as c
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus.events import ClusterEvent
 
 RESPONSE_MS = 5_000
 """The default timeout of a request. Commands that take longer have their own."""

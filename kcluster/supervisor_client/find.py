@@ -2,7 +2,7 @@
 
     name --locate--> directory --read_cluster--> ClusterFile --connect--> ControlClient
 
-This module only reads the files of a cluster. `processes/workdir.py` writes them.
+This module only reads the files of a cluster. `processes/datadir/workdir.py` writes them.
 """
 
 from __future__ import annotations
@@ -248,7 +248,7 @@ def is_ephemeral_directory(directory: Path) -> bool:
 
 
 def ephemeral_bases() -> list[str]:
-    """The directories in which `processes/temporary.py` creates those of ephemeral clusters."""
+    """The directories in which `processes/datadir/temporary.py` creates those of ephemeral clusters."""
     import tempfile  # noqa: PLC0415 - takes 10 ms, and few commands need it
 
     return list(dict.fromkeys((tempfile.gettempdir(), "/tmp", MEMORY)))

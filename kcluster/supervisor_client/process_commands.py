@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 
 from kcluster.basics.model import COORDINATOR, time_text
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 
 ProcessCommand = c.Kill | c.Pause | c.Resume | c.Start | c.Restart | c.Stop
 

@@ -17,8 +17,8 @@ from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import VERBS, ProcessCommand, words_of
 from kcluster.tui.view import View
 from kcluster.tui.widgets.dialog import Choice, Menu
-from kcluster.wire import control as c
-from kcluster.wire.faults import LinkFault
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus.faults import LinkFault
 
 SIGNALS = {"k": (signal.SIGKILL, "9"), "t": (signal.SIGTERM, "1"), "i": (signal.SIGINT, "2")}
 """By key: the signal, and a digit that also chooses it when no broker has this id."""

@@ -32,7 +32,7 @@ from kcluster.tui.view import Done, View
 from kcluster.tui.watch_feed import WatchFeed
 from kcluster.tui.widgets.canvas import Canvas
 from kcluster.tui.widgets.dialog import Dialog, Prompt
-from kcluster.wire.control import Stop
+from kcluster.wire.bus.control import Stop
 
 LEAVE_RUNNING, STOP_CLUSTER = "running", "stop"
 WHEEL = 3

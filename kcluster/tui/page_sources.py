@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
-from kcluster.processes.journal import read_events
+from kcluster.processes.datadir.journal import read_events
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import connect
 from kcluster.tui.view import View
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 
 if TYPE_CHECKING:
     from kcluster.client.admin import Admin

@@ -27,11 +27,11 @@ from kcluster.tui.overview.load_figures import LoadState, OtherLoads
 from kcluster.tui.widgets.colours import EITHER, Palette
 from kcluster.tui.widgets.lines import Line, clean
 from kcluster.tui.widgets.symbols import UNICODE, Symbols
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 
 if TYPE_CHECKING:
     from kcluster.client.admin import Admin
-    from kcluster.client.connect import Target
+    from kcluster.client.transport.connect import Target
     from kcluster.registry.client import RegistryClient
 
 EVENTS_MAX = 2_000
@@ -139,7 +139,7 @@ class View:
     def target(self) -> Target:
         """What the clients of the TUI connect to. The broker at the bootstrap address of an
         external cluster may be down, so some that answer are added."""
-        from kcluster.client.connect import Target  # noqa: PLC0415 - the start needs no client
+        from kcluster.client.transport.connect import Target  # noqa: PLC0415 - the start needs no client
 
         to, snapshot = self.external, self.snapshot
         if to is None:

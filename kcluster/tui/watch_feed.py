@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING
 from kcluster.basics.command_hints import typed
 from kcluster.errors import KclusterError, UsageError
 from kcluster.observe.watch import Update, watch
-from kcluster.processes.journal import last_events
+from kcluster.processes.datadir.journal import last_events
 from kcluster.supervisor_client.control import ControlTimeout
 from kcluster.supervisor_client.find import locate, running_cluster
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 
 if TYPE_CHECKING:
-    from kcluster.client.connect import Target
+    from kcluster.client.transport.connect import Target
     from kcluster.observe.remote.watch import ExternalWatch
 
 AGAIN_S = 1.0

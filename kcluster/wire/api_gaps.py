@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.wire.types import VersionRange, version_range
+from kcluster.wire.codec.types import VersionRange, version_range
 
 
 class Gap(msgspec.Struct, frozen=True):

@@ -17,8 +17,8 @@ from typing import Any, Final
 
 import msgspec
 
-from kcluster.wire.plan import Message
-from kcluster.wire.types import HIGHEST, VersionRange, version_range
+from kcluster.wire.codec.plan import Message
+from kcluster.wire.codec.types import HIGHEST, VersionRange, version_range
 
 PRODUCE: Final = 0
 FETCH: Final = 1

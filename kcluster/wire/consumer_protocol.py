@@ -18,9 +18,9 @@ from typing import Annotated, ClassVar, Final, TypeVar
 
 from kcluster.basics import model
 from kcluster.errors import RemoteProtocolError
-from kcluster.wire.message import decode, encode
-from kcluster.wire.plan import Message, Struct, valid_versions
-from kcluster.wire.types import Bytes, Int32, String, versions
+from kcluster.wire.codec.message import decode, encode
+from kcluster.wire.codec.plan import Message, Struct, valid_versions
+from kcluster.wire.codec.types import Bytes, Int32, String, versions
 
 PROTOCOL_TYPE: Final = "consumer"
 """The protocol type of groups whose members use this format."""

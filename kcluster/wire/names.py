@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from kcluster.errors import ErrorCode, InvalidInput
 from kcluster.wire.apis import APIS
-from kcluster.wire.request_fault import EXAMPLE
+from kcluster.wire.bus.request_fault import EXAMPLE
 
 E = TypeVar("E", bound=IntEnum)
 

@@ -40,7 +40,8 @@ from zmq.backend import zmq_poll
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core.turn import Buffer, Event, Received, Send
-from kcluster.wire.bus import (
+from kcluster.wire.bus.faults import ClientFault, LinkFault, SetFaults
+from kcluster.wire.bus.servers import (
     CLIENT_REQUESTS,
     DECODER,
     JOINED,
@@ -54,7 +55,6 @@ from kcluster.wire.bus import (
     join,
     split,
 )
-from kcluster.wire.faults import ClientFault, LinkFault, SetFaults
 from kcluster.world.epoll_loop import Loop
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ import zmq
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core.turn import Buffer, Received
-from kcluster.wire.faults import ClientFault, LinkFault, MessageFault
+from kcluster.wire.bus.faults import ClientFault, LinkFault, MessageFault
 from kcluster.world.link_faults import LinkFaults
 
 if TYPE_CHECKING:

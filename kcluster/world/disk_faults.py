@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Sequence
 
 from kcluster.core.turn import Append, DiskOperation, Rename, Replace, Sync
-from kcluster.wire.faults import DiskFault
+from kcluster.wire.bus.faults import DiskFault
 
 
 class DiskFaults:

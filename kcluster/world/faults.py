@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from kcluster.wire.faults import ClientFault, DiskFault, Fault, LinkFault
+from kcluster.wire.bus.faults import ClientFault, DiskFault, Fault, LinkFault
 from kcluster.world.faulty_disk import FaultyDisk
 
 if TYPE_CHECKING:

@@ -24,7 +24,7 @@ from kcluster.world.failpoints_file import CHANGED, FAILPOINTS_FILE
 from kcluster.world.synced_sizes import WHOLE, SyncedSizes
 
 if TYPE_CHECKING:
-    from kcluster.wire.faults import DiskFault
+    from kcluster.wire.bus.faults import DiskFault
     from kcluster.world.disk_faults import DiskFaults
     from kcluster.world.failpoints import Failpoints
 

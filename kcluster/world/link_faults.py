@@ -15,7 +15,7 @@ from typing import Final, Generic, TypeVar
 
 import msgspec
 
-from kcluster.wire.faults import LinkFault, MessageFault
+from kcluster.wire.bus.faults import LinkFault, MessageFault
 from kcluster.world.epoll_loop import Cancellable, Loop
 
 QUEUED_MAX: Final = 10_000

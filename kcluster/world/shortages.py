@@ -12,10 +12,10 @@ import os
 from typing import Final
 
 from kcluster.core.turn import Volume
-from kcluster.wire.monitoring import Shortage
+from kcluster.wire.bus.monitoring import Shortage
 from kcluster.world import platform
 from kcluster.world.descriptors import OWN
-from kcluster.world.kafka_server import KafkaServer
+from kcluster.world.tcp.kafka_server import KafkaServer
 
 REFUSED_S: Final = 3.0
 """For how long a refused connection counts as a shortage: its client will try again."""

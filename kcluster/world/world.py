@@ -12,7 +12,7 @@ from kcluster.world.bus import Bus
 from kcluster.world.descriptors import shares
 from kcluster.world.disk import RealDisk
 from kcluster.world.epoll_loop import Loop
-from kcluster.world.kafka_server import KafkaServer
+from kcluster.world.tcp.kafka_server import KafkaServer
 from kcluster.world.trace_log import TraceLog
 from kcluster.world.turn_driver import Timers
 

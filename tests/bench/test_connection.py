@@ -7,7 +7,7 @@ import socket
 import pytest
 
 from kcluster.client import Admin, ClientSecurity
-from kcluster.client.connect import parse_bootstrap
+from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.client_core import explanation
 from kcluster.errors import TimedOut
 from kcluster.tools.bench import topic

@@ -5,15 +5,15 @@ import pytest
 from kcluster.tools.bench import produce
 from kcluster.tools.bench.compare import Outcome, Target, mb_per_s, ratio
 from kcluster.tools.bench.produce import Load, Round
-from kcluster.wire.frame import parse_request_header
-from kcluster.wire.message import decode, encode
+from kcluster.wire.codec.frame import parse_request_header
+from kcluster.wire.codec.message import decode, encode
 from kcluster.wire.messages.produce import (
     PartitionProduceResponse,
     ProduceRequest,
     ProduceResponse,
     TopicProduceResponse,
 )
-from kcluster.wire.records import check_crc, read_records
+from kcluster.wire.records.batches import check_crc, read_records
 
 
 @pytest.mark.parametrize("size", [2_000, 16_384, 65_536, 1_000_000])

@@ -11,7 +11,7 @@ from kcluster.tools.chaos.judges.replicas import from_files
 from kcluster.tools.chaos.load.ledger import OK, Stream
 from kcluster.tools.chaos.load.seen import Seen
 from kcluster.tools.chaos.load.workload import Workload
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.records.batches import Record, build_batch
 
 TP = TopicPartition("load", 0)
 

@@ -9,7 +9,7 @@ from kcluster.observe.failover import Failover
 from kcluster.observe.timeline import Timeline
 from kcluster.tools.chaos import kills
 from kcluster.tools.chaos.kills import KillPlan
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 from tests.client.made_up_journal import MadeUpJournal
 from tests.observe.test_timeline import begun, image
 

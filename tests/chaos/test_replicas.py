@@ -9,7 +9,7 @@ from kcluster.client_core.admin import Operation
 from kcluster.errors import CorruptLogError, ErrorCode
 from kcluster.tools.chaos.judges.replicas import Unreadable, from_broker, from_files
 from kcluster.wire.messages.fetch import FetchableTopicResponse, FetchResponse, PartitionData
-from kcluster.wire.records import read_records
+from kcluster.wire.records.batches import read_records
 from tests.chaos.logs import TP, in_order, write
 
 COUNT = 43

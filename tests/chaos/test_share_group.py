@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.connect import Target
+from kcluster.client.transport.connect import Target
 from kcluster.client_core.share_operations import Start
 from kcluster.tools.chaos.load.share_group import ShareGroup
 

@@ -12,8 +12,8 @@ from kcluster.tools.chaos.judges.transactions import ABORTED, History, Reading
 from kcluster.tools.chaos.load.ledger import OK, UNKNOWN
 from kcluster.tools.chaos.load.seen import Seen
 from kcluster.tools.chaos.load.workload import Workload, token_of
-from kcluster.wire.markers import Marker, build_marker
-from kcluster.wire.records import TRANSACTIONAL, Record, build_batch, patch
+from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch, patch
+from kcluster.wire.records.markers import Marker, build_marker
 from tests.chaos.logs import judged, sent, values
 
 WORKLOAD = Workload("c0ffee00", "load", 2, 1, 60)

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from kcluster.client.connect import Target
+from kcluster.client.transport.connect import Target
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.errors import ErrorCode, ProducerFailed, ProducerFenced, TransactionAborted
 from kcluster.tools.chaos.judges.transactions import ABORTED

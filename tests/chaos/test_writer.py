@@ -3,7 +3,7 @@ from __future__ import annotations
 import threading
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.connect import Target
+from kcluster.client.transport.connect import Target
 from kcluster.client_core.producer import Delivered, Failed, ProducerSettings
 from kcluster.errors import ErrorCode
 from kcluster.tools.chaos.load.ledger import FAIL, OK, UNKNOWN, Meter, Stream

@@ -5,7 +5,7 @@ import pytest
 from kcluster.basics.model import TopicPartition
 from kcluster.check.producers import batch_committed, log_opened, producers_of
 from kcluster.check.seen import BatchSeen, InvariantViolated, ProducerSeen, ReplicaSeen
-from kcluster.wire.records import CONTROL, TRANSACTIONAL, Record, build_batch, read_header
+from kcluster.wire.records.batches import CONTROL, TRANSACTIONAL, Record, build_batch, read_header
 
 
 def batch(offset, producer, epoch=0):

@@ -10,9 +10,9 @@ from kcluster.check.partition import PartitionTruth
 from kcluster.check.seen import BatchSeen, InvariantViolated
 from kcluster.check.share_deliveries import Deliveries, Session
 from kcluster.check.share_states import ShareState, Terms
+from kcluster.wire.bus.share_commands import ShareKey
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
-from kcluster.wire.share_commands import ShareKey
-from kcluster.wire.share_state_records import ShareSnapshotValue, StateBatch
+from kcluster.wire.records.share_state_records import ShareSnapshotValue, StateBatch
 
 KEY = ShareKey("g", TopicId(b"t" * 16), 0)
 TERMS = Terms(1000, delivery_limit=2, lock_limit=5, is_earliest=True, is_read_committed=False)

@@ -16,8 +16,8 @@ from kcluster.check.transaction_rules import (
 )
 from kcluster.core.coordinators.transactions.records import record, tombstone
 from kcluster.core.coordinators.transactions.transaction import Producer, State, Transaction
-from kcluster.wire.markers import Marker
-from kcluster.wire.records import CONTROL, TRANSACTIONAL
+from kcluster.wire.records.batches import CONTROL, TRANSACTIONAL
+from kcluster.wire.records.markers import Marker
 
 HERE, THERE = TopicPartition("payments", 0), TopicPartition("payments", 1)
 COMMIT, ABORT = Marker(True, 0), Marker(False, 0)

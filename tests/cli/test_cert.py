@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.cli import main
-from kcluster.processes import certificates
+from kcluster.processes.datadir import certificates
 from kcluster.supervisor_client import find
 from kcluster.supervisor_client.find import ClusterFile
 from kcluster.wire.security import Security

@@ -15,8 +15,8 @@ from kcluster.cli import main
 from kcluster.cli.framework import changes, connection_options, loader, parameters
 from kcluster.cli.framework.foreign_commands import DELETING
 from kcluster.client.admin import admin_for
-from kcluster.client.connect import Target
 from kcluster.client.producer import Producer
+from kcluster.client.transport.connect import Target
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import saved_file
 from kcluster.supervisor_client.saved import SavedCluster

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from kcluster.cli import main
-from kcluster.processes import broker_ports, ports
-from kcluster.processes.workdir import Workdir
+from kcluster.processes.datadir.workdir import Workdir
+from kcluster.processes.network import broker_ports, ports
 
 Output = pytest.CaptureFixture[str]
 

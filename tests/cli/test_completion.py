@@ -13,9 +13,9 @@ from kcluster.basics.command_hints import COMMANDS
 from kcluster.cli import main
 from kcluster.cli.commands.completion import SCRIPTS, Shell
 from kcluster.core.traces import GroupDeleted
-from kcluster.processes.snapshot_files import Snapshot, complete, copy_cluster
-from kcluster.processes.workdir import Workdir
-from kcluster.wire.events import to_line
+from kcluster.processes.datadir.snapshot_files import Snapshot, complete, copy_cluster
+from kcluster.processes.datadir.workdir import Workdir
+from kcluster.wire.bus.events import to_line
 from tests.client.made_up_journal import MadeUpJournal
 
 

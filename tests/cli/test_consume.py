@@ -13,7 +13,7 @@ from kcluster.cli.commands.consume import _line_format
 from kcluster.cli.records.reading import Isolation, Reading
 from kcluster.client_core.consumer import ConsumerRecord, From
 from kcluster.observe.files import record_template
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
 from tests.commands import kcluster
 
 

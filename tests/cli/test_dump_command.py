@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.cli import main
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.records.batches import Record, build_batch
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.cli.commands import events
 from kcluster.observe.local_time import clock
-from kcluster.processes.journal import Journal
+from kcluster.processes.datadir.journal import Journal
 from tests.processes.test_journal import event, of_partition
 
 GONE = (

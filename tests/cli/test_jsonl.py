@@ -12,7 +12,7 @@ from kcluster.errors import UsageError
 from kcluster.observe.files import record_template
 from kcluster.observe.files.jsonl import Input, parsed
 from kcluster.observe.files.record_json import json_line
-from kcluster.wire.records import Header, Record
+from kcluster.wire.records.batches import Header, Record
 
 KINDS: list[tuple[bytes | None, bytes | None, list[Header]]] = [
     (b"text", b"key", []),

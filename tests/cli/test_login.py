@@ -11,7 +11,7 @@ from kcluster.cli import main
 from kcluster.cli.framework import loader
 from kcluster.cli.records import options
 from kcluster.errors import ErrorCode, UsageError
-from kcluster.processes.workdir import Workdir
+from kcluster.processes.datadir.workdir import Workdir
 from tests.client.authorities import Authority
 from tests.client.secure_broker import SecureBroker, running
 from tests.client.test_secure_tcp import showing

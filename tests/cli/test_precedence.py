@@ -13,8 +13,8 @@ import pytest
 from kcluster.cli import main
 from kcluster.cli.commands import clusters
 from kcluster.cli.framework import connection_options
-from kcluster.client.connect import Target
-from kcluster.client.security import ClientSecurity
+from kcluster.client.security.settings import ClientSecurity
+from kcluster.client.transport.connect import Target
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import saved_file
 from kcluster.supervisor_client.saved import SavedCluster

@@ -17,7 +17,7 @@ import psutil
 import pytest
 
 from kcluster.cli import main
-from kcluster.sim.mutants import ALL_MUTANTS
+from kcluster.sim.mutants.catalog import ALL_MUTANTS
 from kcluster.sim.trial import Outcome, Trial, run
 
 SHORT = ["--fault-ms", "500"]

@@ -214,8 +214,8 @@ def test_without_a_terminal_a_table_has_no_colours_and_is_not_cut_off(
 
 def test_servers_do_not_import_libraries_of_the_command_line_or_the_screen() -> None:
     code = (
-        "import sys; import kcluster.processes.__main__, kcluster.processes.startup,"
-        " kcluster.processes.broker, kcluster.processes.coordinator;"
+        "import sys; import kcluster.processes.__main__, kcluster.processes.supervisor.startup,"
+        " kcluster.processes.servers.broker, kcluster.processes.servers.coordinator;"
         "print([m for m in ('typer', 'rich', 'textual', 'psutil', 'ssl') if m in sys.modules])"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)

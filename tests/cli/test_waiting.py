@@ -7,7 +7,7 @@ import logging
 import pytest
 
 from kcluster.cli.reports import waiting
-from kcluster.client.driver import LOGGER
+from kcluster.client.runners.driver import LOGGER
 
 
 def test_each_reason_is_shown_once(capsys: pytest.CaptureFixture[str]) -> None:

@@ -10,8 +10,8 @@ import pytest
 from kcluster.cli import main
 from kcluster.cli.commands import why
 from kcluster.core import traces as t
-from kcluster.processes.workdir import Workdir
-from kcluster.wire.events import to_line
+from kcluster.processes.datadir.workdir import Workdir
+from kcluster.wire.bus.events import to_line
 from tests.client.made_up_journal import MadeUpJournal
 from tests.observe.test_causes import history
 from tests.observe.test_rebalances import two_members

@@ -56,9 +56,9 @@ HEAD = '''"""The methods of {client} that wait. `tests.client.generate` writes t
 from __future__ import annotations
 
 {imports}
-from kcluster.client.in_event_loop import AsyncRunner
-from kcluster.client.in_threads import {runner}
-from kcluster.client.interrupts import public
+from kcluster.client.runners.asyncio import AsyncRunner
+from kcluster.client.runners.threads import {runner}
+from kcluster.client.runners.interrupts import public
 from kcluster.client.{module} import {calls}
 from kcluster.client_core import operations, results
 

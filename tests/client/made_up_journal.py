@@ -6,8 +6,8 @@ import time
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.core import traces as t
-from kcluster.processes.chronicle import EventRecorder, Fields
-from kcluster.wire.events import NO_BROKER, ClusterEvent
+from kcluster.processes.supervisor.event_texts import EventRecorder, Fields
+from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
 
 NOON_MS = 12 * 3_600_000
 """Noon of 1 January 1970, in ms."""

@@ -6,12 +6,12 @@ from typing import Any
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client import Admin
-from kcluster.client.driver import Arrived
+from kcluster.client.runners.driver import Arrived
 from kcluster.client_core.exchange import broker_of_connection
 from kcluster.errors import ErrorCode
 from kcluster.wire.apis import CLIENT_APIS
-from kcluster.wire.frame import response_frame
-from kcluster.wire.message import decode, encode_parts
+from kcluster.wire.codec.frame import response_frame
+from kcluster.wire.codec.message import decode, encode_parts
 from kcluster.wire.messages import api_versions as av
 from kcluster.wire.messages import find_coordinator as fc
 from kcluster.wire.messages import list_transactions as lt

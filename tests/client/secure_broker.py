@@ -17,8 +17,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from kcluster.errors import ErrorCode
-from kcluster.wire.message import Message, decode
-from kcluster.wire.message import encode as encoded
+from kcluster.wire.codec.message import Message, decode
+from kcluster.wire.codec.message import encode as encoded
 from kcluster.wire.messages.api_versions import ApiVersion, ApiVersionsResponse
 from kcluster.wire.messages.metadata import (
     MetadataResponse,

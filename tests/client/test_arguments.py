@@ -27,7 +27,7 @@ from kcluster.client import (
     TopicPartition,
 )
 from kcluster.client.arguments import Arguments
-from kcluster.client.driver import Arrived, Lost
+from kcluster.client.runners.driver import Arrived, Lost
 from kcluster.client_core import group_operations, operations
 from kcluster.client_core.topic_view import Leader
 from kcluster.errors import ArgumentError, UsageError

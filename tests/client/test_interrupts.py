@@ -12,8 +12,9 @@ from typing import Any
 
 import pytest
 
-from kcluster.client import AsyncAdmin, Consumer, Producer, interrupts
-from kcluster.world.signals import ENDING_SIGNALS
+from kcluster.basics.signals import ENDING_SIGNALS
+from kcluster.client import AsyncAdmin, Consumer, Producer
+from kcluster.client.runners import interrupts
 from tests.client.test_arguments import NoBroker
 
 

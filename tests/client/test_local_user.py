@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.client import Admin, ClientSecurity, local_user
-from kcluster.client.connect import Target
+from kcluster.client import Admin, ClientSecurity
+from kcluster.client.security import local_user
+from kcluster.client.transport.connect import Target
 from kcluster.errors import ArgumentError, UsageError
 from kcluster.supervisor_client.find import BrokerEntry, ClusterFile
 from kcluster.wire.security import Security

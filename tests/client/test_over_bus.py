@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 import zmq
 
-from kcluster.client import over_bus
-from kcluster.client.driver import Lost
-from kcluster.client.over_bus import BusTransport
+from kcluster.client.runners.driver import Lost
+from kcluster.client.transport import zmq as over_bus
+from kcluster.client.transport.zmq import BusTransport
 from kcluster.supervisor_client.control import SupervisorStopped
-from kcluster.wire.bus import Envelope, KafkaResponse, ProcessState, encode
+from kcluster.wire.bus.servers import Envelope, KafkaResponse, ProcessState, encode
 
 
 def test_a_client_keeps_the_last_known_states_while_the_supervisor_is_paused(

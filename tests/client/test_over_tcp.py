@@ -11,15 +11,15 @@ from typing import Any
 import pytest
 
 from kcluster.client import Admin, ApiError, Producer
-from kcluster.client.connect import parse_bootstrap
-from kcluster.client.driver import Lost
-from kcluster.client.over_tcp import TcpTransport
+from kcluster.client.runners.driver import Lost
+from kcluster.client.transport.connect import parse_bootstrap
+from kcluster.client.transport.tcp import TcpTransport
 from kcluster.client_core import explanation
 from kcluster.client_core.exchange import Patience
 from kcluster.errors import UsageError
 from kcluster.pytest_plugin.existing import ExistingKafka
-from kcluster.wire.frame import response_frame
-from kcluster.wire.message import Message, encode_parts
+from kcluster.wire.codec.frame import response_frame
+from kcluster.wire.codec.message import Message, encode_parts
 from kcluster.wire.messages.api_versions import ApiVersion, ApiVersionsResponse
 from kcluster.wire.messages.metadata import (
     MetadataResponse,

@@ -11,8 +11,9 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
 
-from kcluster.client import ClientSecurity, jaas, properties
-from kcluster.client.properties import parse
+from kcluster.client import ClientSecurity
+from kcluster.client.security import jaas, properties
+from kcluster.client.security.properties import parse
 from kcluster.errors import UsageError
 from tests.client.authorities import Authority
 

@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.client.read_only import refuse_change
 from kcluster.errors import UsageError
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.delete_topics import DeleteTopicsRequest
 from kcluster.wire.messages.join_group import JoinGroupRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic

@@ -11,12 +11,12 @@ from collections.abc import Iterator
 import pytest
 
 from kcluster.client import Admin, AsyncAdmin, AuthenticationFailed, ClientSecurity
-from kcluster.client.access import open_socket
-from kcluster.client.connect import parse_bootstrap
-from kcluster.client.driver import Arrived, Lost
-from kcluster.client.secure_tcp import SecureTcpTransport
+from kcluster.client.runners.driver import Arrived, Lost
+from kcluster.client.security.access import open_socket
+from kcluster.client.transport.connect import parse_bootstrap
+from kcluster.client.transport.secure_tcp import SecureTcpTransport
 from kcluster.errors import UsageError
-from kcluster.wire.frame import request_frame
+from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.metadata import MetadataRequest
 from tests.client.authorities import Authority, Issued
 from tests.client.secure_broker import AUTHENTICATE, METADATA, SecureBroker, running

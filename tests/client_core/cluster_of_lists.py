@@ -15,9 +15,9 @@ from typing import Any
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.exchange import Exchange, Outgoing, broker_of_connection
 from kcluster.errors import ErrorCode
-from kcluster.wire.message import decode, encode
+from kcluster.wire.codec.message import decode, encode
 from kcluster.wire.messages import fetch, init_producer_id, list_offsets, metadata, produce
-from kcluster.wire.records import Record, build_batch, patch, read_header, read_records
+from kcluster.wire.records.batches import Record, build_batch, patch, read_header, read_records
 
 BROKERS = (1, 2, 3)
 

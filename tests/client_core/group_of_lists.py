@@ -12,7 +12,7 @@ from typing import Any
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.exchange import Exchange, Outgoing, broker_of_connection
 from kcluster.errors import ErrorCode
-from kcluster.wire.message import decode, encode
+from kcluster.wire.codec.message import decode, encode
 from kcluster.wire.messages import find_coordinator as fc
 from kcluster.wire.messages import heartbeat as hb
 from kcluster.wire.messages import join_group as jg

@@ -11,7 +11,7 @@ from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.side_by_side import Semaphore, together
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages import create_topics, find_coordinator, metadata
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
 from tests.client_core.cluster_of_lists import BROKERS, ClusterOfLists
 
 ORDERS = [TopicPartition("orders", index) for index in range(3)]

@@ -14,9 +14,9 @@ from kcluster.client_core.batch_reader import (
 )
 from kcluster.client_core.fetched_batch import OLD_FORMAT
 from kcluster.errors import ErrorCode
-from kcluster.wire.markers import Marker, build_marker
 from kcluster.wire.messages.fetch import AbortedTransaction, PartitionData
-from kcluster.wire.records import TRANSACTIONAL, Record, build_batch, patch
+from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch, patch
+from kcluster.wire.records.markers import Marker, build_marker
 from tests.client_core.cluster_of_lists import ClusterOfLists, old_message
 from tests.client_core.test_admin import run
 

@@ -11,9 +11,9 @@ from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, From, 
 from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.places import Progress
 from kcluster.errors import ErrorCode
-from kcluster.wire.compression import Compression
-from kcluster.wire.record_search import Search
-from kcluster.wire.records import Record, build_batch, crc_of
+from kcluster.wire.records.batches import Record, build_batch, crc_of
+from kcluster.wire.records.compression import Compression
+from kcluster.wire.records.search import Search
 from tests.client_core.cluster_of_lists import ClusterOfLists, old_message
 
 TP = TopicPartition("orders", 0)

@@ -15,7 +15,7 @@ from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.explanation import Explanation
 from kcluster.client_core.producer import ProducerCore, ProducerSettings
 from kcluster.errors import ErrorCode
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import describe_configs as dc
 from kcluster.wire.messages import list_offsets as lo
 from kcluster.wire.messages import metadata as m

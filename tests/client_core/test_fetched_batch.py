@@ -7,8 +7,8 @@ import tracemalloc
 import pytest
 
 from kcluster.client_core.fetched_batch import FetchedBatch
-from kcluster.wire.compression import Compression
-from kcluster.wire.records import HEADER_BYTES, Record, build_batch, read_header
+from kcluster.wire.records.batches import HEADER_BYTES, Record, build_batch, read_header
+from kcluster.wire.records.compression import Compression
 
 
 def fetched_batch(batch: bytes | bytearray, wanted: int = 0) -> FetchedBatch:

@@ -15,10 +15,10 @@ from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore, Revoked
 from kcluster.client_core.membership import MembershipSettings, State
 from kcluster.errors import ErrorCode, UsageError
-from kcluster.wire.markers import Marker, build_marker
 from kcluster.wire.messages.heartbeat import HeartbeatRequest
 from kcluster.wire.messages.leave_group import LeaveGroupRequest
-from kcluster.wire.records import Record, patch
+from kcluster.wire.records.batches import Record, patch
+from kcluster.wire.records.markers import Marker, build_marker
 from tests.client_core.group_of_lists import EMPTY, PREPARING, GroupOfLists
 from tests.seeds import quick_first
 

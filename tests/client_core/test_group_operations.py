@@ -18,7 +18,7 @@ from kcluster.wire.messages import find_coordinator as fc
 from kcluster.wire.messages import list_groups as ls
 from kcluster.wire.messages import offset_fetch as of
 from kcluster.wire.messages.metadata import MetadataResponseBroker, MetadataResponseTopic
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
 from tests.client_core.cluster_of_lists import BROKERS
 from tests.client_core.test_admin import AdministeredLists, run
 

@@ -7,7 +7,7 @@ from kcluster.client_core.negotiation import CORRELATION, Negotiation
 from kcluster.client_core.offsets import fetch_request
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.apis import APIS, api_of
-from kcluster.wire.message import Message, encode
+from kcluster.wire.codec.message import Message, encode
 from kcluster.wire.messages import delete_topics as dt
 from kcluster.wire.messages import leave_group as lg
 from kcluster.wire.messages import list_offsets as lo

@@ -8,9 +8,9 @@ from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.client_core.partitioner import partition_of_key
 from kcluster.client_core.producer import Delivered, Failed
 from kcluster.errors import ErrorCode
-from kcluster.wire.compression import Compression
 from kcluster.wire.messages.metadata import MetadataRequest
 from kcluster.wire.messages.produce import ProduceRequest
+from kcluster.wire.records.compression import Compression
 from tests.client_core.cluster_of_lists import ClusterOfLists
 from tests.client_core.producing import finish, producer, send
 

@@ -12,10 +12,10 @@ import pytest
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.assignors import ASSIGNORS
 from kcluster.client_core.consumer import From, Place
-from kcluster.wire.compression import Compression
 from kcluster.wire.consumer_protocol import Subscription
 from kcluster.wire.messages.list_offsets import ListOffsetsRequest
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.records.batches import Record, build_batch
+from kcluster.wire.records.compression import Compression
 from tests.client_core.cluster_of_lists import ClusterOfLists
 from tests.client_core.test_consumer import consumer, filled, read
 from tests.client_core.test_group_consumer import group, member, until

@@ -14,7 +14,7 @@ from kcluster.client_core.share_consumer import LINGER_MS, ShareConsumerCore, Sh
 from kcluster.client_core.share_records import Acquired
 from kcluster.client_core.topic_view import Leader
 from kcluster.errors import ApiError, ErrorCode, UsageError
-from kcluster.wire.error_answers import refusal
+from kcluster.wire.error_responses import refusal
 from kcluster.wire.messages import share_acknowledge as sa
 from kcluster.wire.messages import share_fetch as sf
 from kcluster.wire.messages.consumer_group_heartbeat import Assignment, TopicPartitions
@@ -22,7 +22,7 @@ from kcluster.wire.messages.share_group_heartbeat import (
     ShareGroupHeartbeatRequest,
     ShareGroupHeartbeatResponse,
 )
-from kcluster.wire.records import CONTROL, Record, build_batch
+from kcluster.wire.records.batches import CONTROL, Record, build_batch
 
 JOBS = TopicId(b"j" * 16)
 LOCK_MS = 30_000

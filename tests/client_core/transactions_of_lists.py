@@ -13,7 +13,6 @@ from typing import Any
 
 from kcluster.basics.model import TopicPartition
 from kcluster.errors import ErrorCode
-from kcluster.wire.markers import Marker, build_marker
 from kcluster.wire.messages import add_offsets_to_txn as ao
 from kcluster.wire.messages import add_partitions_to_txn as ap
 from kcluster.wire.messages import end_txn as et
@@ -22,7 +21,8 @@ from kcluster.wire.messages import init_producer_id as ip
 from kcluster.wire.messages import txn_offset_commit as tc
 from kcluster.wire.messages.api_versions import ApiVersionsResponse, FinalizedFeatureKey
 from kcluster.wire.messages.fetch import AbortedTransaction
-from kcluster.wire.records import BatchHeader, patch, read_header, read_records
+from kcluster.wire.records.batches import BatchHeader, patch, read_header, read_records
+from kcluster.wire.records.markers import Marker, build_marker
 from tests.client_core.cluster_of_lists import ClusterOfLists
 
 EMPTY, ONGOING, COMMITTED, ABORTED = "empty", "ongoing", "committed", "aborted"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from kcluster.client.connect import parse_bootstrap
+from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.wire.messages.alter_partition_reassignments import (
     AlterPartitionReassignmentsRequest,
     AlterPartitionReassignmentsResponse,

@@ -16,10 +16,10 @@ from kcluster.basics.model import topic_id_text
 from kcluster.client import Admin
 from kcluster.errors import ErrorCode
 from kcluster.wire.apis import APIS
-from kcluster.wire.message import Struct
+from kcluster.wire.codec.message import Struct
 from kcluster.wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.records.batches import Record, build_batch
 from tests.live import killing
 from tests.live.rights_table import wait
 from tests.raw_connection import Connection

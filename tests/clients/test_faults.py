@@ -28,7 +28,7 @@ from typing import NamedTuple
 import pytest
 
 from kcluster.client import Consumer, Producer
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 from tests.clients import install
 from tests.clients.releases import RELEASES, Release
 from tests.live.conftest import LiveCluster

@@ -13,7 +13,7 @@ from kcluster.sim.disk import SimDisk
 from kcluster.sim.network import Frames, Network
 from kcluster.sim.scheduler import MS, Scheduler
 from kcluster.sim.world import SimWorld
-from kcluster.wire.bus import Ack, Announce, Envelope, Message, ProcessState
+from kcluster.wire.bus.servers import Ack, Announce, Envelope, Message, ProcessState
 from kcluster.world.bus import Bus
 from kcluster.world.world import RealWorld
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kcluster.core.turn import Append, Received, Send, Sync, Synced, Timer
-from kcluster.wire.bus import Ack, Announce, Envelope, Heartbeat, Push
+from kcluster.wire.bus.servers import Ack, Announce, Envelope, Heartbeat, Push
 from tests.conformance.ends import Ends
 
 

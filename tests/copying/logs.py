@@ -21,11 +21,9 @@ from kcluster.tools.copy.partition import PartitionCopy
 from kcluster.tools.copy.records import TURNS
 from kcluster.tools.copy.task import TopicTask
 from kcluster.tools.copy.translation import translate
-from kcluster.wire.compression import Compression
-from kcluster.wire.markers import Marker, build_marker
 from kcluster.wire.messages.fetch import AbortedTransaction, PartitionData
 from kcluster.wire.messages.produce import PartitionProduceResponse
-from kcluster.wire.records import (
+from kcluster.wire.records.batches import (
     TRANSACTIONAL,
     BatchBuilder,
     Record,
@@ -35,6 +33,8 @@ from kcluster.wire.records import (
     read_header,
     read_records,
 )
+from kcluster.wire.records.compression import Compression
+from kcluster.wire.records.markers import Marker, build_marker
 
 
 class Log:

@@ -17,7 +17,7 @@ from kcluster.errors import UsageError
 from kcluster.registry import values
 from kcluster.registry.client import Entry
 from kcluster.registry.formats.schema import SchemaType
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
 from tests.copying.test_masks import Read, masked
 from tests.copying.test_schemas import Direct
 

@@ -20,7 +20,7 @@ from kcluster.registry.client import Entry
 from kcluster.registry.formats.schema import SchemaType
 from kcluster.tools.copy.masks.masking import Masks
 from kcluster.tools.copy.masks.pseudonyms import SECRET_VARIABLE, Pseudonyms, read_secret
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
 from tests.copying.test_schemas import Direct
 from tests.registry.served import record
 

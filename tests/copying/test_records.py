@@ -17,9 +17,9 @@ from kcluster.tools.copy.checkpoints import PAIRS_MAX, Origin, Pairs
 from kcluster.tools.copy.partition import TRANSACTION_WAIT_MS
 from kcluster.tools.copy.records import TURNS
 from kcluster.tools.copy.task import Selection, TopicTask
-from kcluster.wire.compression import Compression
 from kcluster.wire.messages.produce import PartitionProduceResponse
-from kcluster.wire.records import HEADER_BYTES, Record, build_batch, read_header, stamp
+from kcluster.wire.records.batches import HEADER_BYTES, Record, build_batch, read_header, stamp
+from kcluster.wire.records.compression import Compression
 from tests.copying.logs import Log, Process
 
 NUMBERS = itertools.count(1)

@@ -13,16 +13,16 @@ from typing import Any
 from unittest import mock
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.connect import Target
-from kcluster.client.driver import Arrived, Driver, Lost
+from kcluster.client.runners.driver import Arrived, Driver, Lost
+from kcluster.client.transport.connect import Target
 from kcluster.client_core.exchange import broker_of_connection
 from kcluster.errors import ErrorCode
 from kcluster.observe.remote.watch import ExternalWatch
 from kcluster.observe.watch import Update
 from kcluster.wire.apis import APIS
+from kcluster.wire.codec.frame import parse_request_header, response_frame
+from kcluster.wire.codec.message import decode, encode_parts
 from kcluster.wire.consumer_protocol import encode_assignment
-from kcluster.wire.frame import parse_request_header, response_frame
-from kcluster.wire.message import decode, encode_parts
 from kcluster.wire.messages import (
     api_versions,
     consumer_group_describe,

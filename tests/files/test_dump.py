@@ -22,10 +22,15 @@ from kcluster.core.metadata.snapshot import encode_snapshot
 from kcluster.observe.files.dump import NAMES, Fact, dump, kind_of
 from kcluster.observe.files.dump_log import Flaw, Remark
 from kcluster.observe.files.segments import partitions_of, read_segments
-from kcluster.wire import share_state_records, transaction_records
-from kcluster.wire.compression import Compression
-from kcluster.wire.group_records import OffsetCommitKey, OffsetCommitValue, encode_key, encode_value
-from kcluster.wire.records import HEADER, Record, build_batch, crc_of
+from kcluster.wire.records import share_state_records, transaction_records
+from kcluster.wire.records.batches import HEADER, Record, build_batch, crc_of
+from kcluster.wire.records.compression import Compression
+from kcluster.wire.records.group_records import (
+    OffsetCommitKey,
+    OffsetCommitValue,
+    encode_key,
+    encode_value,
+)
 
 NOW_MS = 1_800_000_000_000
 BASE = 100

@@ -15,7 +15,7 @@ from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, Cluste
 from kcluster.core.metadata.records import ConfigChanged, PartitionChanged, TopicCreated
 from kcluster.observe.files.checked_replica import CheckedReplica
 from kcluster.observe.files.verify import RECHECKS, Cluster, ReplicaStates, _compare_records, verify
-from kcluster.wire.records import Record, build_batch, crc_of
+from kcluster.wire.records.batches import Record, build_batch, crc_of
 
 TOPIC_ID = bytes(range(16))
 LOG = f"{0:020}.log"

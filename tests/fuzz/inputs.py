@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import struct
 
-from kcluster.wire.records import HEADER_BYTES, LENGTH_OVERHEAD, MAGIC, crc_of
+from kcluster.wire.records.batches import HEADER_BYTES, LENGTH_OVERHEAD, MAGIC, crc_of
 
 _LENGTH = struct.Struct(">H")
 

@@ -25,7 +25,7 @@ from kcluster.core.metadata.segments import file_name as metadata_name
 from kcluster.core.turn import Append, Sync, Synced, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.sim.disk import SimDisk, SimFile
-from kcluster.wire.records import HEADER, LENGTH_OVERHEAD, check_crc
+from kcluster.wire.records.batches import HEADER, LENGTH_OVERHEAD, check_crc
 from tests.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
 from tests.fuzz.inputs import Reader, mended
 from tests.fuzz.wire_targets import replayed

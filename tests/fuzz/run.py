@@ -54,7 +54,7 @@ def search(target: str, seconds: int, corpus: Path, crashes: Path) -> None:
             "try: make fuzz, or pip install atheris, which has wheels for Linux only"
         )
     with atheris.instrument_imports(include=["kcluster"], enable_loader_override=False):
-        from kcluster.wire.source import Source
+        from kcluster.wire.codec.source import Source
 
         plain = Source.function
 
@@ -62,7 +62,7 @@ def search(target: str, seconds: int, corpus: Path, crashes: Path) -> None:
             return atheris.instrument_func(plain(self, signature, name))
 
         Source.function = instrumented  # type: ignore[method-assign, assignment]
-        from kcluster.wire.message import warm
+        from kcluster.wire.codec.message import warm
         from tests.fuzz.targets import INPUT_BYTES, TARGETS, run_target
         from tests.wire.samples import classes_and_versions
 

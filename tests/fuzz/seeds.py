@@ -20,18 +20,21 @@ from kcluster.core.log.partition_metadata import format_metadata
 from kcluster.core.log.segment import INDEX, LOG, SNAPSHOT, TIME_INDEX, file_name
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.segments import encode_batch
-from kcluster.wire import bus, consumer_protocol, control, group_records, monitoring
+from kcluster.wire import consumer_protocol
 from kcluster.wire.apis import APIS
-from kcluster.wire.compression import Compression, compress
-from kcluster.wire.frame import request_frame
-from kcluster.wire.message import encode, valid_versions
+from kcluster.wire.bus import control, monitoring
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.frame import request_frame
+from kcluster.wire.codec.message import encode, valid_versions
 from kcluster.wire.messages.list_offsets import (
     ListOffsetsPartition,
     ListOffsetsRequest,
     ListOffsetsTopic,
 )
-from kcluster.wire.record_walk import empty_batch
-from kcluster.wire.records import BatchBuilder, Record, build_batch
+from kcluster.wire.records import group_records
+from kcluster.wire.records.batches import BatchBuilder, Record, build_batch
+from kcluster.wire.records.compression import Compression, compress
+from kcluster.wire.records.walk import empty_batch
 from tests.core.broker.stage import fetch, produce
 from tests.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
 from tests.fuzz.inputs import Writer

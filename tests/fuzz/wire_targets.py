@@ -19,15 +19,15 @@ from kcluster.core.metadata import records as metadata_records
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, CorruptLogError, RemoteProtocolError
-from kcluster.wire import bus, consumer_protocol, control, group_records, record_walk
+from kcluster.wire import consumer_protocol
 from kcluster.wire.apis import APIS
-from kcluster.wire.batch_header import Field
-from kcluster.wire.compression import Compression, decompress
-from kcluster.wire.frame import parse_request_header, parse_response_header
-from kcluster.wire.message import Message, decode_from, encode, valid_versions
-from kcluster.wire.piecewise import unpack
-from kcluster.wire.record_skim import skim
-from kcluster.wire.records import (
+from kcluster.wire.bus import control
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.frame import parse_request_header, parse_response_header
+from kcluster.wire.codec.message import Message, decode_from, encode, valid_versions
+from kcluster.wire.records import group_records, walk
+from kcluster.wire.records.batch_header import Field
+from kcluster.wire.records.batches import (
     HEADER,
     Record,
     batches,
@@ -35,6 +35,9 @@ from kcluster.wire.records import (
     read_header,
     read_records,
 )
+from kcluster.wire.records.compression import Compression, decompress
+from kcluster.wire.records.piecewise import unpack
+from kcluster.wire.records.skim import skim
 from tests.core.coordinators.fake_log import FakeShardLog
 from tests.core.log.bench import TP, WALL_MS
 from tests.fuzz.inputs import Reader, mended
@@ -141,7 +144,7 @@ def _walk(batch: bytes, records: list[Record] | None, is_valid: bool) -> None:
         return
     header = HEADER.unpack_from(batch)
     try:
-        parts = list(record_walk.Walk(header, batch))
+        parts = list(walk.Walk(header, batch))
     except RemoteProtocolError:
         return
     assert sum(len(walked) for _, walked in parts) == header[Field.RECORD_COUNT]
@@ -150,7 +153,7 @@ def _walk(batch: bytes, records: list[Record] | None, is_valid: bool) -> None:
     [(body, walked)] = parts
     for horizon_ms in (None, 0, WALL_MS):
         kept = walked[::2]
-        shorter = record_walk.with_records(header, [(body, kept)], horizon_ms)
+        shorter = walk.with_records(header, [(body, kept)], horizon_ms)
         if records is not None:
             expected = [(record.offset, record.key, record.value) for record in records[::2]]
             found = read_records(shorter)

@@ -14,7 +14,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key, pkcs12
 
 from kcluster.cli import main
-from kcluster.client import properties
+from kcluster.client.security import properties
 from kcluster.errors import UsageError
 from tests.client.client_files import PLAIN, cases, encryption
 from tests.java import tools

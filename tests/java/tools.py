@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.client.connect import parse_bootstrap
+from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from tests.raw_connection import Connection
 

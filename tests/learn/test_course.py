@@ -22,7 +22,7 @@ from kcluster.tools.learn.conditions import Did, Ended, Printed
 from kcluster.tools.learn.course import Course, Noticed
 from kcluster.tools.learn.files import read
 from kcluster.tools.learn.progress import Progress
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 
 TOPIC = "learn-first"
 MS = 1_000_000

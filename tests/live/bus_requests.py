@@ -14,10 +14,10 @@ from typing import Any
 
 from kcluster.errors import NotRunning, RemoteProtocolError, TimedOut
 from kcluster.supervisor_client.control import BusClient, running_brokers
-from kcluster.wire import bus
 from kcluster.wire.apis import api_of
-from kcluster.wire.frame import parse_response_header, request_frame
-from kcluster.wire.message import Message, decode
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.frame import parse_response_header, request_frame
+from kcluster.wire.codec.message import Message, decode
 
 CLIENT_ID = "kcluster"
 

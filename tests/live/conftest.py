@@ -22,8 +22,8 @@ from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.launch import MODULE, Launch
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import connect
-from kcluster.wire import bus
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages import create_topics
 from tests.live import killing
 from tests.live.bus_requests import any_broker

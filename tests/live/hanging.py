@@ -8,7 +8,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client import Admin
 from kcluster.wire.messages import produce
 from kcluster.wire.messages.init_producer_id import InitProducerIdRequest
-from kcluster.wire.records import TRANSACTIONAL, Record, build_batch
+from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch
 from tests.live.conftest import LiveCluster
 
 BEFORE_TOPIC_IDS = 11

@@ -24,7 +24,7 @@ from typing import Any, Final
 import psutil
 
 from kcluster.client import Admin
-from kcluster.client.connect import parse_bootstrap
+from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.errors import KclusterError
 from kcluster.tools.bench import topic as topics
 from kcluster.tools.bench.connection import Address
@@ -42,7 +42,7 @@ from kcluster.wire.messages.produce import (
     ProduceResponse,
     TopicProduceData,
 )
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.records.batches import Record, build_batch
 from kcluster.world import platform
 from tests.live import hostile_batches, hostile_frames
 from tests.live.hostile_frames import Input, Target

@@ -9,7 +9,6 @@ import functools
 from collections import Counter
 from typing import Final
 
-from kcluster.wire.compression import Compression
 from kcluster.wire.messages.fetch import FetchRequest, ReplicaState
 from kcluster.wire.messages.list_offsets import (
     ListOffsetsPartition,
@@ -21,7 +20,7 @@ from kcluster.wire.messages.offset_for_leader_epoch import (
     OffsetForLeaderPartition,
     OffsetForLeaderTopic,
 )
-from kcluster.wire.records import (
+from kcluster.wire.records.batches import (
     CONTROL,
     HEADER,
     HEADER_BYTES,
@@ -32,6 +31,7 @@ from kcluster.wire.records import (
     build_batch,
     crc_of,
 )
+from kcluster.wire.records.compression import Compression
 from tests.live.hostile_frames import (
     Answers,
     Target,

@@ -21,8 +21,9 @@ from typing import Any, Final
 import msgspec
 import zmq
 
-from kcluster.wire import bus, monitoring
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus import monitoring
+from kcluster.wire.bus import servers as bus
 
 SEED: Final = 11
 LINGER_MS: Final = 5000

@@ -24,10 +24,10 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from kcluster.errors import ErrorCode
-from kcluster.wire import varint
 from kcluster.wire.apis import APIS
-from kcluster.wire.frame import parse_response_header, request_frame
-from kcluster.wire.message import Message, decode
+from kcluster.wire.codec import varint
+from kcluster.wire.codec.frame import parse_response_header, request_frame
+from kcluster.wire.codec.message import Message, decode
 from kcluster.wire.messages.api_versions import ApiVersionsRequest
 from kcluster.wire.messages.describe_configs import (
     DescribeConfigsRequest,

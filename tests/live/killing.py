@@ -20,11 +20,11 @@ from typing import Protocol
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
-from kcluster.client.connect import parse_bootstrap
+from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.errors import KclusterError
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.tools.bench.connection import Address
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kcluster.wire.messages.create_topics import (
     CreatableTopic,

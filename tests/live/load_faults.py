@@ -7,7 +7,7 @@ import time
 
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.tools.chaos.load.load import Load
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 from tests.live import killing
 
 ASLEEP_S = 1.5

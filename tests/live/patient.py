@@ -5,9 +5,9 @@ from __future__ import annotations
 import itertools
 from pathlib import Path
 
-from kcluster.client.connect import over_tcp
 from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
+from kcluster.client.transport.connect import over_tcp
 from kcluster.client_core.producer import Failed, ProducerSettings
 from kcluster.supervisor_client.control import BusClient
 from kcluster.wire.messages import elect_leaders

@@ -12,8 +12,8 @@ from typing import Any
 
 from kcluster.core.log.partition_log import Appended, PartitionLog
 from kcluster.processes import __main__ as program
-from kcluster.wire.batch_header import Field, last_offset_of, size_of
-from kcluster.wire.records import HEADER, Record, build_batch, patch, read_records
+from kcluster.wire.records.batch_header import Field, last_offset_of, size_of
+from kcluster.wire.records.batches import HEADER, Record, build_batch, patch, read_records
 
 PLANTED = "planted"
 

@@ -6,8 +6,8 @@ import socket
 from typing import Any
 
 from kcluster.wire.apis import APIS
-from kcluster.wire.frame import parse_response_header, request_frame
-from kcluster.wire.message import Message, decode
+from kcluster.wire.codec.frame import parse_response_header, request_frame
+from kcluster.wire.codec.message import Message, decode
 from kcluster.wire.messages.sasl_authenticate import SaslAuthenticateRequest
 from kcluster.wire.messages.sasl_handshake import SaslHandshakeRequest
 from tests.core.signin.scram_client import ScramClient

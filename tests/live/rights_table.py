@@ -32,9 +32,10 @@ from kcluster.wire.acl import (
     Resource,
 )
 from kcluster.wire.apis import APIS
-from kcluster.wire.error_answers import name_of
-from kcluster.wire.frame import parse_response_header, request_frame
-from kcluster.wire.message import Message, Struct, decode
+from kcluster.wire.codec.frame import parse_response_header, request_frame
+from kcluster.wire.codec.message import Message, Struct, decode
+from kcluster.wire.codec.plan import fields_of
+from kcluster.wire.error_responses import name_of
 from kcluster.wire.messages.create_acls import AclCreation, CreateAclsRequest
 from kcluster.wire.messages.create_topics import CreatableTopic, CreateTopicsRequest
 from kcluster.wire.messages.delete_acls import DeleteAclsFilter, DeleteAclsRequest
@@ -47,8 +48,7 @@ from kcluster.wire.messages.offset_commit import (
     OffsetCommitRequestTopic,
 )
 from kcluster.wire.messages.produce import PartitionProduceData, ProduceRequest
-from kcluster.wire.plan import fields_of
-from kcluster.wire.records import TRANSACTIONAL, Record, build_batch
+from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch
 
 WAIT_S: Final = 30.0
 RECORD: Final = Record(value=b"a", timestamp=1_700_000_000_000)

@@ -19,9 +19,9 @@ from kcluster.client import (
     UsageError,
 )
 from kcluster.client.admin import admin_for
-from kcluster.client.connect import Target
-from kcluster.wire.control import Heal, SetFault
-from kcluster.wire.faults import LinkFault
+from kcluster.client.transport.connect import Target
+from kcluster.wire.bus.control import Heal, SetFault
+from kcluster.wire.bus.faults import LinkFault
 from tests.live.conftest import LiveCluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]

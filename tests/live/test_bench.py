@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.client.connect import parse_bootstrap
+from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.tools.bench.compare import Target
 from kcluster.tools.bench.workloads import compare, workloads
 from tests.live.conftest import LiveCluster

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.processes.workdir import holder, locate
+from kcluster.processes.datadir.workdir import holder, locate
 from tests.commands import COMMAND_S, kcluster
 from tests.live.conftest import LiveCluster
 from tests.processes.conftest import is_alive, wait_until

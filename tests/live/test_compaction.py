@@ -12,11 +12,11 @@ import psutil
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.connect import over_tcp
 from kcluster.client.consumer import Consumer
+from kcluster.client.transport.connect import over_tcp
 from kcluster.client_core.consumer import From, Place
 from kcluster.core.log import checkpoints
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
 from kcluster.world import platform
 from tests.live import stock_clients
 from tests.live.conftest import POLL_S, LiveCluster

@@ -15,7 +15,7 @@ import pytest
 
 from kcluster import AsyncCluster, Cluster
 from kcluster.client import Admin, Consumer, Producer, TopicPartition
-from kcluster.client.connect import Target
+from kcluster.client.transport.connect import Target
 from kcluster.errors import ArgumentError, CheckFailed, UsageError
 from kcluster.registry.client import Entry, local_registry
 from kcluster.supervisor_client.find import saved_file

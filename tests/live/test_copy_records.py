@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from kcluster.client import Admin, Consumer, Producer
-from kcluster.client.connect import Target
+from kcluster.client.transport.connect import Target
 from kcluster.tools.copy.records import RecordCopy
 from kcluster.tools.copy.task import TopicTask
-from kcluster.wire import control
+from kcluster.wire.bus import control
 from tests.live.conftest import LiveCluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]

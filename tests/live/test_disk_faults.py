@@ -12,10 +12,10 @@ from random import Random
 import pytest
 
 from kcluster.basics.model import COORDINATOR
-from kcluster.processes.power_failure import lose_power
-from kcluster.processes.workdir import process_name
-from kcluster.wire import control as c
-from kcluster.wire.faults import DiskFault
+from kcluster.processes.datadir.workdir import process_name
+from kcluster.processes.supervisor.power_failure import lose_power
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus.faults import DiskFault
 from kcluster.world.failpoints import Failpoint, arm
 from tests.live.patient import Patient, log_of
 

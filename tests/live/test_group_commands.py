@@ -13,10 +13,10 @@ from pathlib import Path
 import confluent_kafka
 import pytest
 
-from kcluster.client.connect import over_bus, over_tcp
 from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
 from kcluster.client.share_consumer import ShareConsumer
+from kcluster.client.transport.connect import over_bus, over_tcp
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
 from kcluster.client_core.membership import MembershipSettings
 from tests.live.conftest import LiveCluster

@@ -18,7 +18,7 @@ from kcluster.tools.chaos.load.ledger import OK
 from kcluster.tools.chaos.load.load import Load, LoadPlan
 from kcluster.tools.chaos.load.published import loads_of
 from kcluster.tools.chaos.reports.report import Report
-from kcluster.wire.records import Record, batches, build_batch, read_records
+from kcluster.wire.records.batches import Record, batches, build_batch, read_records
 from tests import commands
 from tests.live import killing, planted
 from tests.live.conftest import LiveCluster

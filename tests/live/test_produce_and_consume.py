@@ -293,7 +293,7 @@ def test_ctrl_c_aborts_a_transaction(cluster: LiveCluster, topic: str) -> None:
 
 INTERRUPTED_WHILE_SENDING = """
 import runpy, signal
-from kcluster.client.driver import Driver
+from kcluster.client.runners.driver import Driver
 
 def send(self, requests, send=Driver._send):
     if any(type(each.request).__name__ == "ProduceRequest" for each in requests):

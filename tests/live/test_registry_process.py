@@ -19,8 +19,8 @@ import psutil
 import pytest
 
 from kcluster import Cluster
-from kcluster.processes.issuing import issue_for_client
-from kcluster.wire.control import RegistryStatus
+from kcluster.processes.datadir.certificate_authority import issue_for_client
+from kcluster.wire.bus.control import RegistryStatus
 from tests.commands import kcluster
 
 pytestmark = pytest.mark.live

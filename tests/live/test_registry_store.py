@@ -13,16 +13,16 @@ import pytest
 
 from kcluster import Cluster
 from kcluster.client import Admin, Producer
-from kcluster.client.connect import Target
+from kcluster.client.transport.connect import Target
 from kcluster.client_core import operations
 from kcluster.errors import ErrorCode
 from kcluster.registry import parsed
 from kcluster.registry.records import Version, entry_of
 from kcluster.registry.store import STORE_MS, Store
 from kcluster.registry.topic import PARTITION, TOPIC, Position, SchemasTopic
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.names import api_key
-from kcluster.wire.request_fault import RequestFault
 from tests.live.conftest import LiveCluster
 from tests.registry.in_memory import ask, record
 

@@ -13,12 +13,11 @@ from typing import Any
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.connect import over_tcp, parse_bootstrap
 from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
+from kcluster.client.transport.connect import over_tcp, parse_bootstrap
 from kcluster.client_core.consumer import From, Place
 from kcluster.errors import ErrorCode
-from kcluster.wire.compression import Compression
 from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchResponse, FetchTopic
 from kcluster.wire.messages.metadata import (
     MetadataRequest,
@@ -31,7 +30,8 @@ from kcluster.wire.messages.produce import (
     ProduceResponse,
     TopicProduceData,
 )
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.records.batches import Record, build_batch
+from kcluster.wire.records.compression import Compression
 from tests.live import stock_clients
 from tests.live.killing import await_in_sync
 from tests.live.stock_clients import CODECS, ConfluentKafka, StockClient, some_records

@@ -15,7 +15,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from kcluster.processes.workdir import holder, locate
+from kcluster.processes.datadir.workdir import holder, locate
 from tests.live.conftest import LiveCluster
 from tests.live.test_commands import kcluster, ok
 

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.client.connect import over_tcp
 from kcluster.client.producer import Producer
-from kcluster.processes.workdir import locate
-from kcluster.wire.records import HEADER_BYTES
+from kcluster.client.transport.connect import over_tcp
+from kcluster.processes.datadir.workdir import locate
+from kcluster.wire.records.batches import HEADER_BYTES
 from tests import commands
 from tests.live import damage
 from tests.live.conftest import LiveCluster
@@ -62,7 +62,7 @@ def stopped(live_home: Path) -> object:
 
 def patch_both_copies(path: Path) -> None:
     """Another value with a CRC that fits: only the other replicas can tell."""
-    from kcluster.wire.records import crc_of
+    from kcluster.wire.records.batches import crc_of
 
     data = bytearray(path.read_bytes())
     size = int.from_bytes(data[8:12], "big") + 12

@@ -14,7 +14,7 @@ import pytest
 
 from kcluster.observe.outage_texts import sentence
 from kcluster.observe.outages import Outages
-from kcluster.processes.journal import read_events
+from kcluster.processes.datadir.journal import read_events
 from tests.live.conftest import LiveCluster
 from tests.live.test_commands import COMMAND_S, kcluster, ok
 

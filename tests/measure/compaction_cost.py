@@ -25,7 +25,7 @@ from typing import Any
 import psutil
 
 from kcluster.client import Admin, Producer
-from kcluster.client.connect import parse_bootstrap
+from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.tools.bench import topic as topics
 from kcluster.tools.bench.produce import Connections, Load, Round
 from kcluster.wire.messages.incremental_alter_configs import (

@@ -29,8 +29,8 @@ from kcluster.core.log.compaction import job as files
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.partition_log import PartitionLog, Restart
 from kcluster.core.turn import Append, Sync, Synced, Turn
-from kcluster.processes import compactor
-from kcluster.wire.records import build_batch
+from kcluster.processes.servers import compactor
+from kcluster.wire.records.batches import build_batch
 from kcluster.world.disk import RealDisk
 
 WALL_MS = 1_700_000_000_000

@@ -26,8 +26,8 @@ from kcluster.core.coordinators.groups.offsets import Committed
 from kcluster.core.coordinators.groups.records import group_record, offset_record
 from kcluster.core.coordinators.shard import Phase
 from kcluster.core.turn import Event
-from kcluster.wire.markers import Marker, build_marker
-from kcluster.wire.records import TRANSACTIONAL, build_batch
+from kcluster.wire.records.batches import TRANSACTIONAL, build_batch
+from kcluster.wire.records.markers import Marker, build_marker
 from tests.core.broker.groups_stage import OFFSETS, Groups
 
 PARTITIONS = 12

@@ -33,10 +33,11 @@ from typing import Any, TypeVar
 
 import psutil
 
-from kcluster.client.connect import parse_bootstrap
+from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.errors import ErrorCode
-from kcluster.wire.frame import parse_response_header, request_frame
-from kcluster.wire.message import decode
+from kcluster.wire.codec.frame import parse_response_header, request_frame
+from kcluster.wire.codec.message import decode
+from kcluster.wire.codec.plan import Message
 from kcluster.wire.messages.find_coordinator import (
     FindCoordinatorRequest,
     FindCoordinatorResponse,
@@ -63,7 +64,6 @@ from kcluster.wire.messages.sync_group import (
     SyncGroupRequestAssignment,
     SyncGroupResponse,
 )
-from kcluster.wire.plan import Message
 from tests.live import killing
 from tests.measure.clusters import parse, reach
 

@@ -29,11 +29,11 @@ import msgspec
 
 from kcluster.cli.reports.verdict import exit_code
 from kcluster.errors import UsageError
-from kcluster.processes.workdir import process_name
+from kcluster.processes.datadir.workdir import process_name
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect
 from kcluster.tools.chaos.load.load import Load, LoadPlan
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 from tests.live import killing
 from tests.live.load_faults import (
     await_acknowledgements,

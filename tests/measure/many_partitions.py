@@ -26,11 +26,11 @@ import msgspec
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.cli.reports.verdict import exit_code
-from kcluster.client.connect import parse_bootstrap
+from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect
 from kcluster.tools.chaos.load.load import Load, LoadPlan
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kcluster.wire.messages.create_partitions import (
     CreatePartitionsRequest,

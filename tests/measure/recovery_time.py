@@ -20,8 +20,8 @@ import time
 from pathlib import Path
 from typing import Any
 
-from kcluster.client.connect import over_tcp
 from kcluster.client.producer import Producer
+from kcluster.client.transport.connect import over_tcp
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.core.log import checkpoints
 from tests.live.conftest import LiveCluster

@@ -28,7 +28,7 @@ from kcluster.registry.records import Version, entry_of
 
 CHILD = """
 import socket, sys
-from kcluster.client.connect import Target
+from kcluster.client.transport.connect import Target
 from kcluster.registry.server import serve
 serve([socket.socket(fileno=int(sys.argv[1]))], lambda: Target(sys.argv[2]))
 """

@@ -10,7 +10,7 @@ from kcluster.basics.model import COORDINATOR, TopicPartition
 from kcluster.core import traces as t
 from kcluster.observe.causes import History, explain
 from kcluster.observe.process_history import UNKNOWN
-from kcluster.wire.faults import DiskFault
+from kcluster.wire.bus.faults import DiskFault
 from tests.client.made_up_journal import NOON_MS, MadeUpJournal, clock
 
 ORDERS = TopicPartition("orders", 0)

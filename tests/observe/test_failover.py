@@ -14,9 +14,9 @@ from kcluster.observe import failover
 from kcluster.observe.failover import Failover
 from kcluster.observe.timeline import Timeline
 from kcluster.supervisor_client.control import BusClient, ControlClient
-from kcluster.wire import bus
-from kcluster.wire import control as c
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus.events import ClusterEvent
 from tests.client.made_up_journal import MadeUpJournal
 from tests.observe.test_timeline import EPOCHS, fencing, image, returning
 

@@ -21,7 +21,7 @@ from kcluster.observe.snapshot import (
     ReplicaStatus,
     SupervisorStatus,
 )
-from kcluster.wire import monitoring
+from kcluster.wire.bus import monitoring
 
 Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]
 """By name and labels."""

@@ -10,8 +10,8 @@ from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.core import traces as t
 from kcluster.core.coordinators.groups import handovers
 from kcluster.observe.rebalances import explain_group, lines_of
+from kcluster.wire.bus.events import from_line, to_line
 from kcluster.wire.consumer_protocol import Subscription, encode_assignment, encode_subscription
-from kcluster.wire.events import from_line, to_line
 from tests.client.made_up_journal import MadeUpJournal, clock
 from tests.core.coordinators.groups.consumer.playbook import ConsumerStory, Heart, Topics
 from tests.core.coordinators.groups.playbook import Beat, Join, Leave, Sync, Wait

@@ -7,7 +7,7 @@ from kcluster.core import traces as t
 from kcluster.observe import shares
 from kcluster.observe.rebalances import explain_group, lines_of
 from kcluster.observe.redeliveries import returned_lines, returned_records
-from kcluster.wire.monitoring import SharePartitionState, ShareRange
+from kcluster.wire.bus.monitoring import SharePartitionState, ShareRange
 from tests.client.made_up_journal import MadeUpJournal, clock
 
 HELD = ShareRange(7, 7, "acquired", 3, "member-123456", "worker", 12_000)

@@ -9,9 +9,9 @@ from kcluster.core.metadata import records
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.observe.build_status import BrokerReport, build_snapshot
 from kcluster.observe.shortages import shortage_texts
-from kcluster.wire import control as c
-from kcluster.wire.bus import ProcessState
-from kcluster.wire.monitoring import Counters, Shortage, Traffic
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus.monitoring import Counters, Shortage, Traffic
+from kcluster.wire.bus.servers import ProcessState
 
 
 @pytest.mark.parametrize(

@@ -13,9 +13,9 @@ from kcluster.errors import UsageError
 from kcluster.observe.build_status import BrokerReport, Partitions, _replica, build_snapshot
 from kcluster.observe.held_back import UNREPORTED_MS
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.wire import bus
-from kcluster.wire import control as c
-from kcluster.wire.monitoring import OldestTransaction, Replicas, ReplicaState
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus.monitoring import OldestTransaction, Replicas, ReplicaState
 
 TOPIC_ID = bytes(15) + b"1"
 

@@ -8,8 +8,8 @@ from kcluster.core import traces as t
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.observe.timeline import Timeline
-from kcluster.wire.bus import ProcessState
-from kcluster.wire.control import Moment
+from kcluster.wire.bus.control import Moment
+from kcluster.wire.bus.servers import ProcessState
 from tests.client.made_up_journal import MadeUpJournal
 
 TOPIC = b"o" * 16

@@ -13,8 +13,8 @@ import zmq
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.observe.watch import SOON_S, Watch
-from kcluster.wire import bus
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus import servers as bus
 
 MINUTE_MS = 60_000
 

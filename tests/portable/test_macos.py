@@ -11,8 +11,8 @@ import pytest
 
 from kcluster import Cluster
 from kcluster.errors import ApiError, UsageError
-from kcluster.processes import ports
-from kcluster.processes.workdir import Workdir
+from kcluster.processes.datadir.workdir import Workdir
+from kcluster.processes.network import ports
 from kcluster.world import platform
 
 pytestmark = [

@@ -13,12 +13,12 @@ import msgspec
 import psutil
 import pytest
 
+from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.launch import Launch
-from kcluster.processes.workdir import Workdir
-from kcluster.processes.zygote import ENTRIES
+from kcluster.processes.servers.zygote import ENTRIES
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 
 DEADLINE_S = 20
 

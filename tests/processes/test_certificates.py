@@ -13,8 +13,9 @@ import pytest
 from cryptography import x509
 
 from kcluster.errors import UsageError
-from kcluster.processes import certificates, issuing, listeners
-from kcluster.processes.issuing import issue_for_brokers, issue_for_client
+from kcluster.processes.datadir import certificate_authority, certificates
+from kcluster.processes.datadir.certificate_authority import issue_for_brokers, issue_for_client
+from kcluster.processes.network import listeners
 from kcluster.supervisor_client.find import ClusterFile
 from kcluster.supervisor_client.listeners import OtherListener
 
@@ -90,7 +91,7 @@ def test_a_certificate_lasts_at_most_825_days_with_its_first_and_last_second(
 def test_the_name_of_the_machine_is_added_if_it_leads_to_the_brokers(
     address: str, hosts: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(issuing, "LOOKUP_S", 30)
+    monkeypatch.setattr(certificate_authority, "LOOKUP_S", 30)
     monkeypatch.setattr(socket, "gethostname", lambda: "box")
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_: [(0, 0, 0, "", (address, 0))])
     issue_for_brokers(tmp_path, ["kafka"], addresses=certificates.addresses_of(ClusterFile("c")))
@@ -104,7 +105,7 @@ def test_a_slow_lookup_is_not_waited_for(tmp_path: Path, monkeypatch: pytest.Mon
         is_made.wait(30)
         return [(0, 0, 0, "", ("127.0.0.1", 0))]
 
-    monkeypatch.setattr(issuing, "LOOKUP_S", 0)
+    monkeypatch.setattr(certificate_authority, "LOOKUP_S", 0)
     monkeypatch.setattr(socket, "getaddrinfo", look_up)
     issue_for_brokers(tmp_path, ["kafka"], addresses=["127.0.0.1"])
     is_made.set()

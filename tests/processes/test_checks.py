@@ -12,7 +12,7 @@ import pytest
 from kcluster.processes import check_machine
 from kcluster.processes.check_cluster import check_cluster
 from kcluster.processes.check_machine import OK, WARNING, WRONG, Finding
-from kcluster.processes.workdir import Workdir
+from kcluster.processes.datadir.workdir import Workdir
 from kcluster.world import platform
 
 Usage = namedtuple("Usage", "total used free")

@@ -9,8 +9,8 @@ import pytest
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.core import traces as t
-from kcluster.processes.chronicle import EventRecorder, describe
-from kcluster.wire.events import TYPES, ClusterEvent
+from kcluster.processes.supervisor.event_texts import EventRecorder, describe
+from kcluster.wire.bus.events import TYPES, ClusterEvent
 
 
 def make_chronicle() -> tuple[EventRecorder, list[ClusterEvent]]:

@@ -8,9 +8,9 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from kcluster.basics.model import COORDINATOR
-from kcluster.processes.commands import Commands
-from kcluster.wire import control as c
-from kcluster.wire.faults import DiskFault
+from kcluster.processes.supervisor.commands import Commands
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus.faults import DiskFault
 
 
 def test_the_event_of_a_stop_is_recorded_before_the_broker_can_react() -> None:

@@ -6,8 +6,8 @@ import asyncio
 import subprocess
 from typing import Any
 
-from kcluster.processes.compactors import Compactors
-from kcluster.processes.spawner import OnExit, Spawner
+from kcluster.processes.supervisor.compactors import Compactors
+from kcluster.processes.supervisor.spawner import OnExit, Spawner
 
 TIMEOUT_S = 10
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.config import Settings
-from kcluster.processes.coordinator import unnoticed_ms
+from kcluster.processes.servers.coordinator import unnoticed_ms
 
 
 @pytest.mark.parametrize("session_ms", [90, 3000, 9000])

@@ -18,14 +18,14 @@ import pytest
 from kcluster.basics.model import COORDINATOR
 from kcluster.errors import NotRunning, TimedOut
 from kcluster.observe.watch import watch
+from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.force import kill_cluster
-from kcluster.processes.server import ServerArguments
-from kcluster.processes.server_process import ServerProcess
-from kcluster.processes.spawner import OnExit, Spawner
-from kcluster.processes.supervisor import Supervisor
-from kcluster.processes.workdir import Workdir
+from kcluster.processes.servers.server import ServerArguments
+from kcluster.processes.supervisor.server_process import ServerProcess
+from kcluster.processes.supervisor.spawner import OnExit, Spawner
+from kcluster.processes.supervisor.supervisor import Supervisor
 from kcluster.supervisor_client.find import holder, read_cluster
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 from tests.processes.conftest import ToyCluster, is_alive, wait_until, zygote_of
 
 pytestmark = pytest.mark.live
@@ -120,7 +120,7 @@ def test_force_kills_a_paused_server_that_has_lost_its_supervisor_and_its_guard(
 HOLDS = """
 import sys
 from pathlib import Path
-from kcluster.processes.small_files import write_lock
+from kcluster.processes.datadir.small_files import write_lock
 locks = [write_lock(Path(path)) for path in sys.argv[2:]]
 Path(sys.argv[2]).write_text(sys.argv[1])
 print(flush=True)

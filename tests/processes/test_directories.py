@@ -10,8 +10,10 @@ from pathlib import Path
 import pytest
 
 from kcluster.errors import UsageError
-from kcluster.processes import broker_ports, listeners, mounts, ports, survival
-from kcluster.processes.workdir import Workdir
+from kcluster.processes.datadir import mounts
+from kcluster.processes.datadir.workdir import Workdir
+from kcluster.processes.network import broker_ports, listeners, ports
+from kcluster.processes.servers import shutdown_marker
 from kcluster.supervisor_client import find
 from kcluster.supervisor_client.find import (
     ClusterFile,
@@ -125,13 +127,13 @@ def test_the_start_of_a_copy_of_a_running_cluster_is_lossy(home: Path) -> None:
     running = start()
     for id in (1, 2):
         (running.data_dir(id) / "orders-0").mkdir(parents=True)
-        (running.data_dir(id) / survival.BOOT_ID_FILE).write_text("this boot")
-    (running.data_dir(2) / survival.CLEAN_MARKER).touch()
+        (running.data_dir(id) / shutdown_marker.BOOT_ID_FILE).write_text("this boot")
+    (running.data_dir(2) / shutdown_marker.CLEAN_MARKER).touch()
     shutil.copytree(home / "dev", home / "copy")
     copy = start("copy")
-    assert survival.restart_kind(copy.data_dir(1), "this boot") == "lossy"
-    assert survival.restart_kind(copy.data_dir(2), "this boot") == "clean"
-    assert survival.restart_kind(running.data_dir(1), "this boot") == "crash"
+    assert shutdown_marker.restart_kind(copy.data_dir(1), "this boot") == "lossy"
+    assert shutdown_marker.restart_kind(copy.data_dir(2), "this boot") == "clean"
+    assert shutdown_marker.restart_kind(running.data_dir(1), "this boot") == "crash"
 
 
 def test_the_copy_of_an_ephemeral_cluster_is_kept(home: Path, tmp_path: Path) -> None:

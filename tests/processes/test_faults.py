@@ -11,11 +11,11 @@ import pytest
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
-from kcluster.processes import faults
-from kcluster.processes.journal import read_events
-from kcluster.wire import control as c
-from kcluster.wire.events import FAULT_EVENTS
-from kcluster.wire.faults import DiskFault, LinkFault
+from kcluster.processes.datadir.journal import read_events
+from kcluster.processes.supervisor import faults
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus.events import FAULT_EVENTS
+from kcluster.wire.bus.faults import DiskFault, LinkFault
 from tests.processes.conftest import ToyCluster, wait_until
 from tests.processes.test_supervisor import misbehave
 

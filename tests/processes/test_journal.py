@@ -6,8 +6,8 @@ import json
 from pathlib import Path
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
-from kcluster.processes.journal import FILES, TAIL_BYTES, Journal, last_events, read_events
-from kcluster.wire.events import ClusterEvent, first_after_loss, from_line, to_line
+from kcluster.processes.datadir.journal import FILES, TAIL_BYTES, Journal, last_events, read_events
+from kcluster.wire.bus.events import ClusterEvent, first_after_loss, from_line, to_line
 
 
 def event(seq: int, text: str = "x") -> ClusterEvent:

@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 
 from kcluster.errors import UsageError
-from kcluster.processes import listeners
-from kcluster.processes.listeners import BRIDGES, binds, notes
-from kcluster.processes.ports import port_problem
-from kcluster.processes.workdir import Workdir
+from kcluster.processes.datadir.workdir import Workdir
+from kcluster.processes.network import listeners
+from kcluster.processes.network.listeners import BRIDGES, binds, notes
+from kcluster.processes.network.ports import port_problem
 from kcluster.supervisor_client.find import BrokerEntry, ClusterFile
 from kcluster.supervisor_client.listeners import OtherListener
-from kcluster.wire.control import Up
+from kcluster.wire.bus.control import Up
 from kcluster.wire.security import Security
 
 INTERFACES = [("docker0", "172.17.0.1"), ("eth0", "192.0.2.5"), ("eth0", "fd00::5"),
@@ -170,7 +170,7 @@ def test_clients_from_other_machines_are_no_reason_to_warn_when_they_sign_in(
 @pytest.fixture
 def workdir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Workdir]:
     # Live tests start clusters on the usual ports meanwhile.
-    monkeypatch.setattr("kcluster.processes.broker_ports.FIRST_PORT", 23092)
+    monkeypatch.setattr("kcluster.processes.network.broker_ports.FIRST_PORT", 23092)
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
     made = Workdir.claim("dev")
     yield made

@@ -7,10 +7,10 @@ import asyncio
 import pytest
 
 from kcluster.core.metadata import records as r
-from kcluster.processes import metadata_requests
-from kcluster.processes.metadata_requests import MetadataRequests
-from kcluster.processes.waiting import now_ms
-from kcluster.wire.monitoring import DescribeImage
+from kcluster.processes.supervisor import metadata_requests
+from kcluster.processes.supervisor.metadata_requests import MetadataRequests
+from kcluster.processes.supervisor.waiting import now_ms
+from kcluster.wire.bus.monitoring import DescribeImage
 
 ORDERS = b"o" * 16
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.processes import mounts
-from kcluster.processes.mounts import Disk, disk_of
+from kcluster.processes.datadir import mounts
+from kcluster.processes.datadir.mounts import Disk, disk_of
 
 
 class Mounts:

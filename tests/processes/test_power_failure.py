@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from kcluster.core.turn import Append, DiskOperation, Rename, Replace, Sync, Truncate
-from kcluster.processes.power_failure import lose_power
-from kcluster.processes.survival import restart_kind
+from kcluster.processes.servers.shutdown_marker import restart_kind
+from kcluster.processes.supervisor.power_failure import lose_power
 from kcluster.world import platform
 from kcluster.world.disk import RealDisk
 from kcluster.world.faulty_disk import FaultyDisk

@@ -5,7 +5,7 @@ from __future__ import annotations
 import stat
 from pathlib import Path
 
-from kcluster.processes.sign_in import SECRET_BYTES, salt_secret
+from kcluster.processes.servers.authentication import SECRET_BYTES, salt_secret
 
 
 def test_a_cluster_keeps_a_secret_that_only_its_owner_can_read(tmp_path: Path) -> None:

@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from kcluster.processes.server_process import (
+from kcluster.processes.supervisor.server_process import (
     BACKOFF_FIRST_MS,
     BACKOFF_MAX_MS,
     HEALTHY_MS,

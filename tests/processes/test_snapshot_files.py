@@ -14,9 +14,9 @@ import pytest
 from kcluster.basics.model import TopicPartition
 from kcluster.core.log import checkpoints
 from kcluster.errors import CorruptLogError, UsageError
-from kcluster.processes import snapshot_files as files
-from kcluster.processes.small_files import replace_file
-from kcluster.processes.survival import restart_kind
+from kcluster.processes.datadir import snapshot_files as files
+from kcluster.processes.datadir.small_files import replace_file
+from kcluster.processes.servers.shutdown_marker import restart_kind
 from kcluster.supervisor_client.passwords import write_password
 
 SEALED, ACTIVE = "orders-0/00000000000000000000.log", "orders-0/00000000000000000005.log"

@@ -12,7 +12,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from kcluster.processes import sockets
+from kcluster.processes.network import sockets
 from kcluster.world import platform
 
 

@@ -15,12 +15,12 @@ import psutil
 import pytest
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
-from kcluster.processes.server import ServerArguments
-from kcluster.processes.spawner import OnExit, Spawner
-from kcluster.processes.supervisor import StartFailed, Supervisor
-from kcluster.processes.workdir import Workdir
-from kcluster.processes.zygote import ENTRIES
-from kcluster.wire import control as c
+from kcluster.processes.datadir.workdir import Workdir
+from kcluster.processes.servers.server import ServerArguments
+from kcluster.processes.servers.zygote import ENTRIES
+from kcluster.processes.supervisor.spawner import OnExit, Spawner
+from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
+from kcluster.wire.bus import control as c
 from kcluster.world import platform
 from tests.processes.conftest import ToyCluster, is_alive, misbehave, wait_until, zygote_of
 

@@ -10,13 +10,15 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.processes import broker_ports, certificates, ports, startup
-from kcluster.wire.control import Up
+from kcluster.processes.datadir import certificates
+from kcluster.processes.network import broker_ports, ports
+from kcluster.processes.supervisor import startup
+from kcluster.wire.bus.control import Up
 
 WRITER = """
 import os, sys
-from kcluster.processes.startup import Starter
-from kcluster.wire.control import Progress
+from kcluster.processes.supervisor.startup import Starter
+from kcluster.wire.bus.control import Progress
 starter = Starter()
 for _ in range(5_000):
     starter.write(Progress("ready", 1))

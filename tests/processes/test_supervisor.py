@@ -16,12 +16,12 @@ import pytest
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
+from kcluster.processes.datadir.workdir import holder, read_cluster
 from kcluster.processes.launch import Launch
-from kcluster.processes.server_process import ServerProcess
-from kcluster.processes.supervisor import Supervisor
-from kcluster.processes.waiting import Waiting
-from kcluster.processes.workdir import holder, read_cluster
-from kcluster.wire import control as c
+from kcluster.processes.supervisor.server_process import ServerProcess
+from kcluster.processes.supervisor.supervisor import Supervisor
+from kcluster.processes.supervisor.waiting import Waiting
+from kcluster.wire.bus import control as c
 from kcluster.world.synced_sizes import SyncedSizes
 from tests.processes.conftest import ToyCluster, is_alive, misbehave, wait_until
 

@@ -10,8 +10,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from kcluster.processes import temporary
-from kcluster.processes.workdir import Workdir
+from kcluster.processes.datadir import temporary
+from kcluster.processes.datadir.workdir import Workdir
 from kcluster.supervisor_client import find
 from kcluster.world.disk import delete_tree
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.errors import UsageError
-from kcluster.processes.token_keys import SETTING, TokenKeys
+from kcluster.processes.datadir.token_keys import SETTING, TokenKeys
 from tests.core.signin.token_maker import key_set
 
 

@@ -13,9 +13,11 @@ import pytest
 
 from kcluster.basics import interpreter
 from kcluster.errors import UsageError
-from kcluster.processes import links, ports, survival
-from kcluster.processes import workdir as w
-from kcluster.processes.workdir import Workdir
+from kcluster.processes.datadir import links
+from kcluster.processes.datadir import workdir as w
+from kcluster.processes.datadir.workdir import Workdir
+from kcluster.processes.network import ports
+from kcluster.processes.servers import shutdown_marker
 from kcluster.supervisor_client import find
 
 
@@ -31,7 +33,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     # Ports that other tests reserve at the same time do not matter.
     monkeypatch.setattr(ports, "claim_name", lambda port: f"{tmp_path}-{port}")
     # Live tests start clusters on the usual ports meanwhile.
-    monkeypatch.setattr("kcluster.processes.broker_ports.FIRST_PORT", 21092)
+    monkeypatch.setattr("kcluster.processes.network.broker_ports.FIRST_PORT", 21092)
     return tmp_path / "home"
 
 
@@ -297,27 +299,27 @@ def test_a_name_that_could_be_a_path_is_refused(name: str) -> None:
 
 
 def test_how_a_broker_ended_follows_from_its_directory_and_the_boot_id(tmp_path: Path) -> None:
-    assert survival.restart_kind(tmp_path, "boot 1") == "clean"  # new
+    assert shutdown_marker.restart_kind(tmp_path, "boot 1") == "clean"  # new
     (tmp_path / "orders-0").mkdir()
-    assert survival.restart_kind(tmp_path, "boot 1") == "crash"
-    assert survival.restart_kind(tmp_path, "boot 2") == "lossy"
-    assert survival.restart_kind(tmp_path, "boot 2") == "lossy"  # not reported yet
-    survival.record_reported(tmp_path, "boot 2")
-    assert survival.restart_kind(tmp_path, "boot 2") == "crash"
-    (tmp_path / survival.CLEAN_MARKER).touch()
-    assert survival.restart_kind(tmp_path, "boot 2") == "clean"
-    assert survival.restart_kind(tmp_path, "boot 3") == "clean"
+    assert shutdown_marker.restart_kind(tmp_path, "boot 1") == "crash"
+    assert shutdown_marker.restart_kind(tmp_path, "boot 2") == "lossy"
+    assert shutdown_marker.restart_kind(tmp_path, "boot 2") == "lossy"  # not reported yet
+    shutdown_marker.record_reported(tmp_path, "boot 2")
+    assert shutdown_marker.restart_kind(tmp_path, "boot 2") == "crash"
+    (tmp_path / shutdown_marker.CLEAN_MARKER).touch()
+    assert shutdown_marker.restart_kind(tmp_path, "boot 2") == "clean"
+    assert shutdown_marker.restart_kind(tmp_path, "boot 3") == "clean"
 
 
 def test_a_directory_without_a_boot_id_is_lossy(tmp_path: Path) -> None:
     (tmp_path / "orders-0").mkdir()
-    assert survival.restart_kind(tmp_path, "boot 1") == "lossy"
+    assert shutdown_marker.restart_kind(tmp_path, "boot 1") == "lossy"
 
 
 def test_where_the_boot_id_is_unknown_every_crash_may_have_lost_records(tmp_path: Path) -> None:
-    survival.record_reported(tmp_path, "")
+    shutdown_marker.record_reported(tmp_path, "")
     (tmp_path / "orders-0").mkdir()
-    assert survival.restart_kind(tmp_path, "") == "lossy"
+    assert shutdown_marker.restart_kind(tmp_path, "") == "lossy"
 
 
 def test_sockets_get_a_short_private_directory() -> None:

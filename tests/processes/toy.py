@@ -26,8 +26,9 @@ from kcluster.basics.model import SUPERVISOR
 from kcluster.core.traces import LogOffline
 from kcluster.core.turn import DiskOperation, Event, Received, Turn
 from kcluster.errors import UsageError
-from kcluster.processes.server import ServerArguments, ServerRuntime, main_of
-from kcluster.wire import bus, monitoring
+from kcluster.processes.servers.server import ServerArguments, ServerRuntime, main_of
+from kcluster.wire.bus import monitoring
+from kcluster.wire.bus import servers as bus
 
 
 class ToyCore:
@@ -89,7 +90,8 @@ def run(arguments: ServerArguments) -> int:
 if __name__ == "__main__":
     if len(sys.argv) > 1:
         main_of(run)
-    from kcluster.processes import __main__, zygote
+    from kcluster.processes import __main__
+    from kcluster.processes.servers import zygote
 
     for server in zygote.ENTRIES:
         zygote.ENTRIES[server] = "tests.processes.toy"

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.client.security import ClientSecurity
+from kcluster.client.security.settings import ClientSecurity
 from kcluster.errors import UsageError
 from kcluster.registry import client as module
 from kcluster.registry.client import Entry, Reference, Refused, RegistryClient, Unreachable

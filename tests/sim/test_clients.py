@@ -6,18 +6,18 @@ from kcluster.basics.model import TopicPartition
 from kcluster.check.history import FAIL, OK, UNKNOWN, History
 from kcluster.core.turn import Request
 from kcluster.errors import ErrorCode
-from kcluster.sim.clients import Call, Producer, SimClient
+from kcluster.sim.clients.consumer import Consumer
+from kcluster.sim.clients.raw import Call, Producer, SimClient
+from kcluster.sim.clients.writer import Writer
 from kcluster.sim.cluster import SimCluster
-from kcluster.sim.consumer import Consumer
-from kcluster.sim.writer import Writer
 from kcluster.wire.apis import APIS
-from kcluster.wire.frame import parse_request_header, response_frame
-from kcluster.wire.message import decode, encode_parts
+from kcluster.wire.codec.frame import parse_request_header, response_frame
+from kcluster.wire.codec.message import decode, encode_parts
 from kcluster.wire.messages import fetch as f
 from kcluster.wire.messages import init_producer_id as ipi
 from kcluster.wire.messages import metadata as m
 from kcluster.wire.messages import produce as p
-from kcluster.wire.records import batches, patch
+from kcluster.wire.records.batches import batches, patch
 
 TP = TopicPartition("orders", 0)
 

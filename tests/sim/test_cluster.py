@@ -4,7 +4,7 @@ import pytest
 
 from kcluster.core.turn import Append, Received, StoodStill, Sync, Synced, Timer
 from kcluster.sim.cluster import SimCluster, StepLimit
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 
 
 class Tick(Timer):

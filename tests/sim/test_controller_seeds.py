@@ -15,11 +15,11 @@ from kcluster.core.controller.controller import ControllerCore
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Received, StoodStill, Timer
+from kcluster.sim.checks.watch import Watch
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.faults import Faults
-from kcluster.sim.watch import Watch
-from kcluster.wire import bus
-from kcluster.wire.message import encode
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.message import encode
 from kcluster.wire.messages import create_topics as ct
 from tests.seeds import quick_first
 

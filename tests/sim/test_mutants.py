@@ -4,12 +4,12 @@ For each mutant there is a seed that is known to notice it, or a story, or both.
 many steps run in `make test-long`. `make mutants` searches for new seeds, and writes them into
 `mutant_seeds.json`:
 
-    python -m kcluster.sim.mutants --pin tests/sim/mutant_seeds.json
+    python -m kcluster.sim.mutants.catalog --pin tests/sim/mutant_seeds.json
 
 A change of a state machine changes the course of all seeds. This finds new seeds for the mutants
 that their old ones no longer notice:
 
-    python -m kcluster.sim.mutants --pin tests/sim/mutant_seeds.json --lost --starts 1
+    python -m kcluster.sim.mutants.catalog --pin tests/sim/mutant_seeds.json --lost --starts 1
 """
 
 import json
@@ -18,8 +18,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.core.broker.broker import BrokerCore
-from kcluster.sim.mutant import Mutant, patch
-from kcluster.sim.mutants import (
+from kcluster.sim.mutants.catalog import (
     ALL_MUTANTS,
     BUGS,
     GROUP_MUTANTS,
@@ -34,6 +33,7 @@ from kcluster.sim.mutants import (
     lines,
     pins,
 )
+from kcluster.sim.mutants.mutant import Mutant, patch
 from kcluster.sim.script import Script
 
 QUICK_STEPS = 5_000

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from kcluster.sim.checks.rare import RARE_STATES
 from kcluster.sim.faults import KINDS
-from kcluster.sim.rare import RARE_STATES
 from kcluster.sim.simulation import Simulation
 
 FAULT_MS = 4_000

@@ -8,11 +8,11 @@ from kcluster.basics.model import COORDINATOR, TopicPartition
 from kcluster.check import groups
 from kcluster.check.history import History
 from kcluster.client_core.assignors import RANGE
-from kcluster.sim.admin import create_topic
-from kcluster.sim.clients import Producer, SimClient
+from kcluster.sim.clients.admin import create_topic
+from kcluster.sim.clients.group_members import GROUP_SETTINGS, GroupLoad, GroupMember, GroupPlan
+from kcluster.sim.clients.raw import Producer, SimClient
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.cores import make_broker, make_controller
-from kcluster.sim.group_clients import GROUP_SETTINGS, GroupLoad, GroupMember, GroupPlan
 
 ORDERS = TopicPartition("orders", 0)
 

@@ -11,7 +11,7 @@ from kcluster.sim.network import Frames, Loss, Network
 from kcluster.sim.role_faults import KINDS_OF_MESSAGES, ON_ROLES
 from kcluster.sim.scheduler import Scheduler
 from kcluster.sim.simulation import Simulation
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 from tests.seeds import quick_first
 
 

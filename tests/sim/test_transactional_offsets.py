@@ -7,7 +7,7 @@ import pytest
 from kcluster.basics.model import TopicPartition
 from kcluster.check.history import History
 from kcluster.check.seen import InvariantViolated
-from kcluster.sim.transactional_offsets import check_numbers
+from kcluster.sim.checks.transactional_offsets import check_numbers
 
 PARTITIONS = [TopicPartition("payments", 0), TopicPartition("payments", 1)]
 

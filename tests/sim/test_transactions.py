@@ -1,8 +1,8 @@
 """Simulations with transactions: some are committed and some aborted, whatever fails meanwhile."""
 
 from kcluster.check.history import FAIL, OK
+from kcluster.sim.clients.transactions import PAYMENTS
 from kcluster.sim.simulation import Simulation
-from kcluster.sim.transactions import PAYMENTS
 
 
 def test_transactions_are_committed_and_aborted_during_faults() -> None:

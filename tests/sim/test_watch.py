@@ -14,18 +14,18 @@ from kcluster.check.history import OK, History
 from kcluster.check.seen import InvariantViolated
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Event, Received, Timer
-from kcluster.sim.admin import create_topic, delete_records
-from kcluster.sim.clients import Producer, SimClient
+from kcluster.sim.checks.turns import TurnChecks, first_registrations, known_dead
+from kcluster.sim.checks.watch import Watch
+from kcluster.sim.clients.admin import create_topic, delete_records
+from kcluster.sim.clients.raw import Producer, SimClient
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.cores import make_broker, make_controller
-from kcluster.sim.mutants import ALL_MUTANTS
-from kcluster.sim.turn_checks import TurnChecks, first_registrations, known_dead
-from kcluster.sim.watch import Watch
-from kcluster.wire import bus
+from kcluster.sim.mutants.catalog import ALL_MUTANTS
+from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages import create_topics as ct
 from kcluster.wire.messages import fetch as f
 from kcluster.wire.messages import metadata as m
-from kcluster.wire.record_walk import empty_batch
+from kcluster.wire.records.walk import empty_batch
 
 ORDERS = TopicPartition("orders", 0)
 SESSION_MS = 1500
@@ -171,7 +171,7 @@ def test_a_fetch_may_be_empty_when_the_high_watermark_lies_inside_a_compacted_ba
     with pytest.raises(InvariantViolated, match="at least one whole batch"):
         checks.check_response(leader.id, request, nothing, ASKED)
     joined = empty_batch(0, 4, 0, 0)
-    monkeypatch.setattr("kcluster.sim.turn_checks.peek", lambda log, start, max_bytes, end: joined)
+    monkeypatch.setattr("kcluster.sim.checks.turns.peek", lambda log, start, max_bytes, end: joined)
     checks.check_response(leader.id, request, nothing, ASKED)
     part.high_watermark = 5
     with pytest.raises(InvariantViolated, match="at least one whole batch"):

@@ -13,7 +13,8 @@ import zmq
 
 from kcluster.observe.watch import Watch
 from kcluster.supervisor_client.control import ControlClient
-from kcluster.wire import bus, control
+from kcluster.wire.bus import control
+from kcluster.wire.bus import servers as bus
 
 FORGETS = """
 import gc

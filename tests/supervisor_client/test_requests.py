@@ -10,8 +10,8 @@ import zmq
 
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.control import BusClient
-from kcluster.wire import bus
-from kcluster.wire.message import encode
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.message import encode
 from kcluster.wire.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from kcluster.wire.messages.metadata import MetadataRequest
 from tests.live.bus_requests import KafkaConnection

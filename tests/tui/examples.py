@@ -13,8 +13,8 @@ from kcluster.observe.snapshot import (
 )
 from kcluster.observe.watch import Update
 from kcluster.tui.view import View
-from kcluster.wire.events import ClusterEvent
-from kcluster.wire.monitoring import Counters, Traffic
+from kcluster.wire.bus.events import ClusterEvent
+from kcluster.wire.bus.monitoring import Counters, Traffic
 
 NOON_MS = 1_700_049_600_000 + 4 * 60_000 + 31_207
 """12:04:31.207 UTC."""

@@ -8,14 +8,14 @@ from typing import Any
 from kcluster.client_core.admin import Ask, Operation
 from kcluster.errors import ErrorCode
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
-from kcluster.wire.markers import Marker, build_marker
 from kcluster.wire.messages.fetch import (
     AbortedTransaction,
     FetchableTopicResponse,
     FetchResponse,
     PartitionData,
 )
-from kcluster.wire.records import TRANSACTIONAL, Record, build_batch, patch, read_header
+from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch, patch, read_header
+from kcluster.wire.records.markers import Marker, build_marker
 
 
 class Log:

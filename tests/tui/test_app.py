@@ -56,7 +56,7 @@ def test_the_screen_starts_before_the_code_of_its_other_pages_is_imported() -> N
     slow = (
         "kcluster.client_core",
         "kcluster.core.log",
-        "kcluster.processes.workdir",
+        "kcluster.processes.datadir.workdir",
         "kcluster.tools.learn",
     )
     code = (

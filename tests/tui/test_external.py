@@ -12,7 +12,7 @@ from unittest.mock import Mock
 import pytest
 
 from kcluster.basics import command_hints
-from kcluster.client.connect import Target
+from kcluster.client.transport.connect import Target
 from kcluster.observe.snapshot import (
     BrokerStatus,
     ClusterSnapshot,

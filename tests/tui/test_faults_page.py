@@ -11,7 +11,7 @@ from kcluster.tui.app import Top
 from kcluster.tui.pages import faults
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain
-from kcluster.wire.faults import ActiveFault
+from kcluster.wire.bus.faults import ActiveFault
 from tests.client.made_up_journal import MadeUpJournal
 from tests.tui import examples
 from tests.tui.picturing import picture

@@ -23,7 +23,7 @@ from kcluster.tui.pages.groups import Groups
 from kcluster.tui.widgets.dialog import Form, Menu
 from kcluster.tui.widgets.lines import plain, width_of
 from kcluster.tui.widgets.symbols import ASCII
-from kcluster.wire.monitoring import ShareRange
+from kcluster.wire.bus.monitoring import ShareRange
 from tests.observe.test_shares import HELD, state
 from tests.tui import examples, group_examples
 from tests.tui.picturing import text_of

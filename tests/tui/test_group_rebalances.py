@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from kcluster.processes.journal import Journal
+from kcluster.processes.datadir.journal import Journal
 from kcluster.tui import page_sources
 from kcluster.tui.app import Top
 from kcluster.tui.groups import rebalances
@@ -15,7 +15,7 @@ from kcluster.tui.groups.members import StartedMembers
 from kcluster.tui.pages.group import OneGroup, RebalanceRows
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain, width_of
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 from tests.core.coordinators.groups.playbook import Leave
 from tests.observe.test_rebalances import two_members
 from tests.tui import examples, group_examples

@@ -24,7 +24,7 @@ from kcluster.tui.pages import learn, load
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain
 from kcluster.tui.widgets.symbols import UNICODE
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 from tests.tui import examples
 from tests.tui.picturing import text_of
 from tests.tui.test_pictures import assert_golden

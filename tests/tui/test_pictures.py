@@ -18,7 +18,7 @@ from kcluster.observe.watch import Update
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain, width_of
 from kcluster.tui.widgets.symbols import ASCII
-from kcluster.wire.faults import ActiveFault
+from kcluster.wire.bus.faults import ActiveFault
 from tests.tui import examples
 from tests.tui.picturing import GOLDEN, draw, picture
 

@@ -11,8 +11,8 @@ from kcluster.tui.records import matches as record_matches
 from kcluster.tui.records.matches import RecordMatches
 from kcluster.tui.records.reading import ABORTED, OPEN, read_ranges
 from kcluster.tui.records.window import extents
-from kcluster.wire.record_search import Search
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
+from kcluster.wire.records.search import Search
 from tests.tui import examples
 from tests.tui.made_up_topic import Topic
 

@@ -10,7 +10,7 @@ from kcluster.observe.snapshot import ReplicaStatus
 from kcluster.tui.partitions import segment_files
 from kcluster.tui.partitions.segment_files import stored, table
 from kcluster.tui.widgets.lines import plain
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.records.batches import Record, build_batch
 
 TP = TopicPartition("orders", 0)
 

@@ -22,10 +22,10 @@ from kcluster.tui.overview.partition_rows import PartitionRows, worst_lag
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain
 from kcluster.tui.widgets.symbols import UNICODE
-from kcluster.wire import control as c
-from kcluster.wire.events import ClusterEvent
-from kcluster.wire.monitoring import Counters
-from kcluster.wire.monitoring import Traffic as Bytes
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus.events import ClusterEvent
+from kcluster.wire.bus.monitoring import Counters
+from kcluster.wire.bus.monitoring import Traffic as Bytes
 from tests.tui import examples
 
 

@@ -9,8 +9,8 @@ from random import Random
 from typing import Any, TypeVar
 
 import kcluster.wire.messages
-from kcluster.wire.plan import Message, Struct, fields_of, valid_versions
-from kcluster.wire.types import WireType
+from kcluster.wire.codec.plan import Message, Struct, fields_of, valid_versions
+from kcluster.wire.codec.types import WireType
 
 _MODULES = [
     importlib.import_module(f"kcluster.wire.messages.{info.name}")

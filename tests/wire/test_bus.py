@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 from tests.fuzz.seeds import BUS
 
 NAMED = bus.encode(bus.Envelope(1, 2, 3, 4, bus.Failed(1, 2, "abcd")))

@@ -9,11 +9,7 @@ import cramjam
 import pytest
 
 from kcluster.errors import RemoteProtocolError
-from kcluster.wire.compression import (
-    Compression,
-    compress,
-    decompress,
-)
+from kcluster.wire.records.compression import Compression, compress, decompress
 
 CODECS = [codec for codec in Compression if codec != Compression.NONE]
 LIMIT = 1 << 20

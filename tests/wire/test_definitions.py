@@ -17,17 +17,17 @@ from typing import Any
 
 import pytest
 
-from kcluster.wire import (
+from kcluster.wire import consumer_protocol
+from kcluster.wire.api_gaps import GAPS
+from kcluster.wire.apis import APIS
+from kcluster.wire.codec.plan import Message, Struct, fields_of, flexible_versions, valid_versions
+from kcluster.wire.codec.types import NO_VERSIONS, ZERO_UUID, WireType, version_range
+from kcluster.wire.records import (
     consumer_group_records,
-    consumer_protocol,
     group_records,
     share_group_records,
     transaction_records,
 )
-from kcluster.wire.api_gaps import GAPS
-from kcluster.wire.apis import APIS
-from kcluster.wire.plan import Message, Struct, fields_of, flexible_versions, valid_versions
-from kcluster.wire.types import NO_VERSIONS, ZERO_UUID, WireType, version_range
 from tests.wire.samples import ALL_CLASSES
 
 HOME = Path(os.environ.get("KAFKA_PEER_HOME", Path.home() / ".cache" / "kafka-peer"))

@@ -22,8 +22,9 @@ from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.supervisor_client.find import ClusterFile
 from kcluster.tools.chaos.reports.report import Figures
 from kcluster.tools.chaos.reports.report import Report as LoadReport
-from kcluster.wire import bus, control
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus import control
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus.events import ClusterEvent
 
 KINDS: Final[dict[str, Any]] = {
     "metadata record": Record,

@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from kcluster.wire.apis import APIS, Api
-from kcluster.wire.error_answers import divide, join, put_error, refusal
-from kcluster.wire.message import Struct, decode, encode
+from kcluster.wire.codec.message import Struct, decode, encode
+from kcluster.wire.codec.plan import fields_of
+from kcluster.wire.error_responses import divide, join, put_error, refusal
 from kcluster.wire.messages import alter_user_scram_credentials as scram
-from kcluster.wire.plan import fields_of
 from tests.wire.samples import sample
 
 ERROR = 41

@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.errors import UsageError
-from kcluster.wire.faults import ClientFault, DiskFault, Fault, LinkFault, parse_link
+from kcluster.wire.bus.faults import ClientFault, DiskFault, Fault, LinkFault, parse_link
 
 
 @pytest.mark.parametrize(

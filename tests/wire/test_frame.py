@@ -11,14 +11,14 @@ from kio.serial import entity_reader
 
 from kcluster.errors import RemoteProtocolError
 from kcluster.wire.apis import APIS
-from kcluster.wire.frame import (
+from kcluster.wire.codec.frame import (
     RequestHeader,
     parse_request_header,
     parse_response_header,
     request_frame,
     response_frame,
 )
-from kcluster.wire.message import decode, encode_parts
+from kcluster.wire.codec.message import decode, encode_parts
 from kcluster.wire.messages.api_versions import (
     ApiVersion,
     ApiVersionsRequest,

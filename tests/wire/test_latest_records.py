@@ -9,10 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kcluster.errors import RemoteProtocolError
-from kcluster.wire.compression import Compression
-from kcluster.wire.latest_records import LatestRecords
-from kcluster.wire.markers import Marker, build_marker
-from kcluster.wire.records import (
+from kcluster.wire.records.batches import (
     CONTROL,
     TRANSACTIONAL,
     Record,
@@ -20,6 +17,9 @@ from kcluster.wire.records import (
     read_header,
     read_records,
 )
+from kcluster.wire.records.compression import Compression
+from kcluster.wire.records.latest_records import LatestRecords
+from kcluster.wire.records.markers import Marker, build_marker
 
 KEYS = st.sampled_from([None, b"", b"a", b"b", bytes(63), bytes(64), bytes(9000)])
 VALUES = st.sampled_from([None, b"", b"1", b"2", bytes(63), bytes(64), bytes(9000)])

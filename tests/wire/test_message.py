@@ -12,8 +12,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kcluster.errors import RemoteProtocolError
-from kcluster.wire import varint
-from kcluster.wire.message import (
+from kcluster.wire.codec import varint
+from kcluster.wire.codec.message import (
     Message,
     decode,
     decode_from,

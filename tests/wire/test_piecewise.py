@@ -12,9 +12,15 @@ import lz4.frame
 import pytest
 
 from kcluster.errors import RemoteProtocolError
-from kcluster.wire.compression import Compression, TooLargeError, compress, decompress
-from kcluster.wire.piecewise import WHOLE_BYTES, pack, record_parts, unpack
-from kcluster.wire.records import HEADER_BYTES, Record, build_batch, read_parts, read_records
+from kcluster.wire.records.batches import (
+    HEADER_BYTES,
+    Record,
+    build_batch,
+    read_parts,
+    read_records,
+)
+from kcluster.wire.records.compression import Compression, TooLargeError, compress, decompress
+from kcluster.wire.records.piecewise import WHOLE_BYTES, pack, record_parts, unpack
 
 CODECS = [codec for codec in Compression if codec != Compression.NONE]
 every_codec = pytest.mark.parametrize("codec", CODECS, ids=lambda codec: codec.name.lower())

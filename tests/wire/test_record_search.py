@@ -7,10 +7,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kcluster.errors import RemoteProtocolError
-from kcluster.wire import piecewise, records
-from kcluster.wire.compression import Compression
-from kcluster.wire.record_search import FEW_BACKSLASHES, Search
-from kcluster.wire.records import HEADER_BYTES, Record, build_batch, read_records
+from kcluster.wire.records import batches, piecewise
+from kcluster.wire.records.batches import HEADER_BYTES, Record, build_batch, read_records
+from kcluster.wire.records.compression import Compression
+from kcluster.wire.records.search import FEW_BACKSLASHES, Search
 
 
 def found(search: Search, batch: bytearray) -> list[Record]:
@@ -70,13 +70,13 @@ def test_text_outside_ascii_is_found(text: str, value: str, is_same: bool) -> No
 def test_only_records_with_the_text_are_decoded(monkeypatch: pytest.MonkeyPatch) -> None:
     """Also in a batch that is decompressed in parts."""
     decoded: list[int] = []
-    read_all = records._read_all
+    read_all = batches._read_all
 
-    def counting(header: records.BatchHeader, body: bytes, count: int, errors: str) -> object:
+    def counting(header: batches.BatchHeader, body: bytes, count: int, errors: str) -> object:
         decoded.append(count)
         return read_all(header, body, count, errors)
 
-    monkeypatch.setattr(records, "_read_all", counting)
+    monkeypatch.setattr(batches, "_read_all", counting)
     monkeypatch.setattr(piecewise, "WHOLE_BYTES", 1_000)
     monkeypatch.setattr(piecewise, "PIECE_BYTES", 500)
     batch = build_batch([Record(b"<%d>" % n) for n in range(1_000)], compression=Compression.GZIP)

@@ -8,10 +8,8 @@ import pytest
 from hypothesis import given
 
 from kcluster.errors import RemoteProtocolError
-from kcluster.wire import record_skim
-from kcluster.wire.compression import Compression
-from kcluster.wire.record_skim import skim, times
-from kcluster.wire.records import (
+from kcluster.wire.records import skim as record_skim
+from kcluster.wire.records.batches import (
     HEADER,
     HEADER_BYTES,
     Record,
@@ -19,6 +17,8 @@ from kcluster.wire.records import (
     patch,
     read_records,
 )
+from kcluster.wire.records.compression import Compression
+from kcluster.wire.records.skim import skim, times
 from tests.wire.test_record_walk import BASE_MS, codecs, records, st
 
 every_codec = pytest.mark.parametrize("codec", list(Compression)[1:], ids=lambda c: c.name.lower())

@@ -9,16 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kcluster.errors import RemoteProtocolError
-from kcluster.wire.compression import Compression
-from kcluster.wire.record_walk import (
-    Walk,
-    Walked,
-    empty_batch,
-    start_empty_at,
-    starts_empty_before,
-    with_records,
-)
-from kcluster.wire.records import (
+from kcluster.wire.records.batches import (
     HEADER,
     Record,
     batches,
@@ -26,6 +17,15 @@ from kcluster.wire.records import (
     check_crc,
     read_header,
     read_records,
+)
+from kcluster.wire.records.compression import Compression
+from kcluster.wire.records.walk import (
+    Walk,
+    Walked,
+    empty_batch,
+    start_empty_at,
+    starts_empty_before,
+    with_records,
 )
 
 BASE_MS = 1_700_000_000_000

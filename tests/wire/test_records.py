@@ -12,10 +12,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kcluster.errors import RemoteProtocolError
-from kcluster.wire import varint
-from kcluster.wire.compression import Compression
-from kcluster.wire.record_skim import skim
-from kcluster.wire.records import (
+from kcluster.wire.codec import varint
+from kcluster.wire.records.batches import (
     CONTROL,
     HEADER,
     HEADER_BYTES,
@@ -31,6 +29,8 @@ from kcluster.wire.records import (
     read_header,
     read_records,
 )
+from kcluster.wire.records.compression import Compression
+from kcluster.wire.records.skim import skim
 
 every_codec = pytest.mark.parametrize(
     "codec", list(Compression), ids=lambda codec: codec.name.lower()

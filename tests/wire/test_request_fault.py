@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from kcluster.errors import ErrorCode, UsageError
+from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.names import api_key, error_code
-from kcluster.wire.request_fault import RequestFault
 
 
 @pytest.mark.parametrize("text", ["Produce", "produce", " PRODUCE ", "0"])

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from kcluster.core.turn import DiskOperation, Event, Request, Turn
-from kcluster.world.acceptor import Bind
 from kcluster.world.epoll_loop import ServerLoop, new_loop
-from kcluster.world.kafka_server import KafkaServer
+from kcluster.world.tcp.acceptor import Bind
+from kcluster.world.tcp.kafka_server import KafkaServer
 from kcluster.world.turn_driver import TurnDriver
 from kcluster.world.world import RealWorld
 

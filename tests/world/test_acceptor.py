@@ -12,9 +12,10 @@ from typing import Any
 import pytest
 
 from kcluster.core.turn import Listener, Origin, Request
-from kcluster.world import acceptor, platform
-from kcluster.world.acceptor import Bind
+from kcluster.world import platform
 from kcluster.world.descriptors import CLIENTS_MIN, FILES_MAX, OWN, shares
+from kcluster.world.tcp import acceptor
+from kcluster.world.tcp.acceptor import Bind
 from tests.world.test_kafka_server import echo, frame
 
 

@@ -18,7 +18,9 @@ import zmq
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core.turn import Received, Send
-from kcluster.wire.bus import (
+from kcluster.wire.bus.faults import ClientFault, LinkFault
+from kcluster.wire.bus.monitoring import DescribeReplicas, Replicas
+from kcluster.wire.bus.servers import (
     Ack,
     Announce,
     Died,
@@ -34,11 +36,9 @@ from kcluster.wire.bus import (
     decode,
     encode,
 )
-from kcluster.wire.faults import ClientFault, LinkFault
-from kcluster.wire.monitoring import DescribeReplicas, Replicas
 from kcluster.world import bus as bus_module
-from kcluster.world.arenas import is_free
 from kcluster.world.bus import Bus
+from kcluster.world.tcp.arenas import is_free
 
 PATIENCE_S = 20
 
@@ -414,7 +414,7 @@ def test_many_messages_do_not_block_the_loop(line: Line) -> None:
 STOPPED_READER = """
 import asyncio, os, signal, sys
 from kcluster.world.bus import Bus
-from kcluster.wire.bus import ProcessState, Ack
+from kcluster.wire.bus.servers import ProcessState, Ack
 from kcluster.core.turn import Send
 mine, theirs = sys.argv[1:]
 loop = asyncio.new_event_loop()

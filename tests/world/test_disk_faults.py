@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from kcluster.core.turn import Append, Delete, Rename, Replace, Sync, Synced
-from kcluster.wire.faults import DiskFault
+from kcluster.wire.bus.faults import DiskFault
 from kcluster.world.faulty_disk import FaultyDisk
 
 NOBODY: Any = None

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from kcluster.core.turn import Append, Request, Span, Turn
-from kcluster.wire.faults import ClientFault
+from kcluster.wire.bus.faults import ClientFault
 from tests.world.test_kafka_server import echo, frame
 
 HELLO = frame(b"hello")

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from kcluster.core.turn import Append, Disconnected, Request, Span, Turn
-from kcluster.world import arenas, kafka_server, tcp_connection
 from kcluster.world.process_table import rss_bytes
+from kcluster.world.tcp import arenas, connection, kafka_server
 
 PRODUCE = 0
 METADATA = 3
@@ -314,9 +314,7 @@ def test_a_file_that_is_deleted_or_renamed_while_it_is_sent_is_sent_completely(
     assert harness.read(client, len(content)) == content
 
 
-@pytest.mark.parametrize(
-    ("size", "sent"), [(10, b""), (tcp_connection.READ_BYTES + 1, b"headshort")]
-)
+@pytest.mark.parametrize(("size", "sent"), [(10, b""), (connection.READ_BYTES + 1, b"headshort")])
 def test_a_file_shorter_than_its_span_closes_the_connection(
     harness: Any, size: int, sent: bytes
 ) -> None:
@@ -349,9 +347,7 @@ def test_a_client_that_reads_too_slowly_for_its_replies_is_disconnected(
     harness: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     harness.serve()
-    monkeypatch.setattr(
-        tcp_connection, "LIMITS", type(tcp_connection.LIMITS)(reply_queue_bytes=20 << 20)
-    )
+    monkeypatch.setattr(connection, "LIMITS", type(connection.LIMITS)(reply_queue_bytes=20 << 20))
     reply = bytes(8 << 20)
     harness.core.on_event = lambda event, turn: (
         turn.reply(event.connection, [reply]) if isinstance(event, Request) else None
@@ -535,8 +531,8 @@ def test_a_client_that_does_not_sign_in_makes_room_for_a_new_one(
 def test_incomplete_frames_leave_memory_for_others_and_are_closed_when_slow(
     harness: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    limits = type(tcp_connection.LIMITS)(slow_frame_ms=50, slow_frame_bytes_per_s=10_000_000)
-    monkeypatch.setattr(tcp_connection, "LIMITS", limits)
+    limits = type(connection.LIMITS)(slow_frame_ms=50, slow_frame_bytes_per_s=10_000_000)
+    monkeypatch.setattr(connection, "LIMITS", limits)
     server = harness.serve(queued_bytes_max=1_000_000)
     harness.core.on_event = echo
     honest = harness.connect()

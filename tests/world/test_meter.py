@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from kcluster.wire.monitoring import REQUEST_BOUNDS_MS, RequestTimes
-from kcluster.world.meter import RequestMeter
+from kcluster.wire.bus.monitoring import REQUEST_BOUNDS_MS, RequestTimes
+from kcluster.world.tcp.meter import RequestMeter
 
 
 def test_times_are_counted_within_their_bounds() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from kcluster.world.rounds import ITERATION_BYTES, ReadingRounds
+from kcluster.world.tcp.rounds import ITERATION_BYTES, ReadingRounds
 
 
 class Loop:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kcluster.core.turn import Volume
-from kcluster.wire.monitoring import Shortage
+from kcluster.wire.bus.monitoring import Shortage
 from kcluster.world import shortages
 from kcluster.world.platform import file_limit
 from kcluster.world.shortages import DISK_BYTES, find_shortages

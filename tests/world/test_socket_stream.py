@@ -12,7 +12,7 @@ import pytest
 
 from kcluster.world.disk import OpenFile
 from kcluster.world.epoll_loop import ServerLoop
-from kcluster.world.socket_stream import DISCARD_BYTES, FileRange, Parts, SocketStream
+from kcluster.world.tcp.socket_stream import DISCARD_BYTES, FileRange, Parts, SocketStream
 
 CONTENT = bytes(range(256)) * 4096
 

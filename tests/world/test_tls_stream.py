@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from kcluster.core.turn import Disconnected
-from kcluster.processes.issuing import issue_for_brokers
+from kcluster.processes.datadir.certificate_authority import issue_for_brokers
 from kcluster.world.epoll_loop import ServerLoop
-from kcluster.world.tls_stream import RECORD_BYTES
+from kcluster.world.tcp.tls_stream import RECORD_BYTES
 from tests.world.test_faulty_stream import (  # noqa: F401
     server,
     test_a_connection_is_closed_in_the_middle_of_an_answer,

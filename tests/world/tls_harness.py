@@ -9,9 +9,9 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from kcluster.world.acceptor import Bind
-from kcluster.world.handshakes import Certificates
-from kcluster.world.kafka_server import KafkaServer
+from kcluster.world.tcp.acceptor import Bind
+from kcluster.world.tcp.handshakes import Certificates
+from kcluster.world.tcp.kafka_server import KafkaServer
 from tests.world.conftest import Harness
 
 

@@ -10,8 +10,8 @@ from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.numbers import size as size_of
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.framework.parameters import argument, flag, option
-from kcluster.client.connect import parse_bootstrap
-from kcluster.client.local_user import local_security
+from kcluster.client.security.local_user import local_security
+from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.errors import InvalidInput
 from kcluster.tools.bench.compare import (
     SCHEMA,

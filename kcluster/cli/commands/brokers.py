@@ -21,7 +21,7 @@ from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import VERBS, ProcessCommand, process_names
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 
 app = typer.Typer()
 

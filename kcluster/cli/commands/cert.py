@@ -68,7 +68,7 @@ def good(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
 
 
 def _show(kind: str, cluster: str) -> None:
-    from kcluster.processes import certificates
+    from kcluster.processes.datadir import certificates
     from kcluster.supervisor_client.find import running_cluster
 
     cluster_file = running_cluster(cluster)
@@ -80,7 +80,7 @@ def _show(kind: str, cluster: str) -> None:
             "this command would delete it, and its key",
             f"mv {own.parent}/broker.* ELSEWHERE",
         )
-    from kcluster.processes.issuing import issue_for_brokers
+    from kcluster.processes.datadir.certificate_authority import issue_for_brokers
 
     issue_for_brokers(
         directory,
@@ -105,7 +105,7 @@ def show(
     kcluster cert show
     openssl x509 -text -in "$(kcluster cert show -o json | jq -r .ca)"
     """
-    from kcluster.processes import certificates
+    from kcluster.processes.datadir import certificates
     from kcluster.supervisor_client.find import recorded_cluster
 
     directory = _directory(cluster, recorded_cluster(cluster)[1])
@@ -142,7 +142,7 @@ def client(
     from kcluster.supervisor_client.find import recorded_cluster
 
     directory = _directory(cluster, recorded_cluster(cluster)[1])
-    from kcluster.processes.issuing import issue_for_client
+    from kcluster.processes.datadir.certificate_authority import issue_for_client
 
     path = certificate_file(directory, name.strip())
     try:

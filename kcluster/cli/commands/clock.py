@@ -23,7 +23,7 @@ from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.errors import TimedOut
 
 if TYPE_CHECKING:
-    from kcluster.wire.events import ClusterEvent
+    from kcluster.wire.bus.events import ClusterEvent
 
 app = typer.Typer(
     name="clock",
@@ -52,7 +52,7 @@ def advance(
     kcluster clock advance 7d
     """
     from kcluster.supervisor_client.find import connect
-    from kcluster.wire import control as c
+    from kcluster.wire.bus import control as c
 
     with connect(cluster) as control:
         done = control.advance_clock(c.AdvanceClock(milliseconds(by), milliseconds(timeout)))

@@ -19,9 +19,9 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import flag, option
 from kcluster.errors import InvalidInput, NotRunning, UsageError
-from kcluster.processes.directories import free_name
-from kcluster.processes.links import forget_link
-from kcluster.processes.workdir import Workdir, process_name
+from kcluster.processes.datadir.directories import free_name
+from kcluster.processes.datadir.links import forget_link
+from kcluster.processes.datadir.workdir import Workdir, process_name
 from kcluster.supervisor_client.find import (
     connect,
     data_home,
@@ -36,7 +36,7 @@ from kcluster.supervisor_client.find import (
     saved_file,
 )
 from kcluster.supervisor_client.saved import read_saved, saved_names
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 from kcluster.world import process_table
 
 app = typer.Typer()

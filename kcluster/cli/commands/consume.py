@@ -36,7 +36,7 @@ from kcluster.cli.records.reading import (
 from kcluster.cli.reports.search_progress import Grep
 from kcluster.client import positions
 from kcluster.client.consumer import Consumer
-from kcluster.client.driver import Transport
+from kcluster.client.runners.driver import Transport
 from kcluster.client_core.places import ConsumerRecord
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
 from kcluster.observe.files.record_json import for_terminal, json_line

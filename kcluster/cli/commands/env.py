@@ -69,7 +69,7 @@ def env(
     kcluster env --shell fish | source         # fish
     kcluster env --user alice --for java > client.properties
     """
-    from kcluster.processes.workdir import data_home, locate
+    from kcluster.processes.datadir.workdir import data_home, locate
     from kcluster.supervisor_client.client_settings import UnknownPassword, client_settings
     from kcluster.supervisor_client.find import running_cluster
 

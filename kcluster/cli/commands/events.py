@@ -19,7 +19,7 @@ from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.signal_handlers import following
 from kcluster.errors import InvalidInput, NotRunning
 from kcluster.observe.local_time import clock
-from kcluster.wire.events import LASTING_TYPES, TYPES, ClusterEvent, first_after_loss, to_line
+from kcluster.wire.bus.events import LASTING_TYPES, TYPES, ClusterEvent, first_after_loss, to_line
 
 app = typer.Typer()
 
@@ -122,7 +122,7 @@ def _filter(what: str | None, types: str | None, brokers: list[int], since: str 
 
 
 def _journal(directory: Path) -> Iterator[ClusterEvent]:
-    from kcluster.processes.journal import read_events
+    from kcluster.processes.datadir.journal import read_events
 
     return read_events(directory / "logs")
 

@@ -24,7 +24,7 @@ from kcluster.cli.framework.parameters import argument, flag, option, shared
 from kcluster.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from kcluster.wire.faults import Fault
+    from kcluster.wire.bus.faults import Fault
 
 app = typer.Typer(
     name="fault",
@@ -106,7 +106,7 @@ def link(
     kcluster fault link 1,2/3,coordinator      # a split: the two sides do not hear each other
     kcluster fault link 2-all --delay 200ms --share 10%
     """
-    from kcluster.wire.faults import LINK_EXAMPLE, parse_link
+    from kcluster.wire.bus.faults import LINK_EXAMPLE, parse_link
 
     if between is None:
         raise InvalidInput(
@@ -154,7 +154,7 @@ def clients(
     kcluster fault clients --all --close --share 1%
     kcluster fault clients 2 --only answers    # requests are carried out, and nobody is told
     """
-    from kcluster.wire.faults import ClientFault
+    from kcluster.wire.bus.faults import ClientFault
 
     check_ids(ids, "fault clients", is_enough=all)
     fault = ClientFault(
@@ -201,8 +201,8 @@ def request(
     kcluster fault request --api Produce --after --no-answer --times 1   # written, not confirmed
     kcluster fault request 2 --delay 500ms --share 10%
     """
+    from kcluster.wire.bus.request_fault import RequestFault
     from kcluster.wire.names import api_key, error_code
-    from kcluster.wire.request_fault import RequestFault
 
     fault = RequestFault(
         brokers=broker_ids(ids),
@@ -247,7 +247,7 @@ def disk(
     kcluster fault disk 2 --slow 50ms
     kcluster fault disk --all --error EIO --topic orders
     """
-    from kcluster.wire.faults import DiskFault
+    from kcluster.wire.bus.faults import DiskFault
 
     check_ids(ids, "fault disk", is_enough=all)
     fault = DiskFault(
@@ -276,7 +276,7 @@ def _share(share: str | None) -> float:
 def _begin(cluster: str, fault: Fault, for_time: str | None, output_format: Format) -> None:
     """Begin a fault of any kind, and print its number."""
     from kcluster.supervisor_client.find import connect
-    from kcluster.wire import control as c
+    from kcluster.wire.bus import control as c
 
     for_ms = None if for_time is None else milliseconds(for_time)
     with connect(cluster) as control:

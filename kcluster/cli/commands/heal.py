@@ -18,7 +18,7 @@ from kcluster.cli.reports.recovery import recoveries_shown
 from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import process_names
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 
 app = typer.Typer()
 

@@ -14,7 +14,7 @@ from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.signal_handlers import following
 from kcluster.errors import NotFound
-from kcluster.processes.workdir import process_name
+from kcluster.processes.datadir.workdir import process_name
 from kcluster.supervisor_client.find import recorded_cluster
 
 app = typer.Typer()

@@ -30,9 +30,9 @@ from kcluster.errors import ApiError, InvalidInput, UsageError
 from kcluster.observe.files import encodings
 from kcluster.observe.files.jsonl import Input, Parse, parsed
 from kcluster.observe.files.record_template import unescaped
-from kcluster.wire.compression import Compression
-from kcluster.wire.records import Header
-from kcluster.wire.schema_ids import HEADER_ENDING
+from kcluster.wire.records.batches import Header
+from kcluster.wire.records.compression import Compression
+from kcluster.wire.records.schema_ids import HEADER_ENDING
 
 app = typer.Typer()
 

@@ -22,7 +22,7 @@ from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.reports.recovery import RecoveryLine, recoveries_shown
 from kcluster.cluster.operations.restart import RestartedBroker, rolling_restart
 from kcluster.cluster.process_connections import ProcessConnections
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 
 app = typer.Typer()
 

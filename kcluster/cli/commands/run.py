@@ -18,6 +18,7 @@ from types import FrameType
 
 import typer
 
+from kcluster.basics.signals import ENDING_SIGNALS
 from kcluster.cli.framework import output
 from kcluster.cli.framework.broker_settings import broker_settings
 from kcluster.cli.framework.options import milliseconds, new_topic, rack_names, settings
@@ -39,7 +40,6 @@ from kcluster.cli.framework.start_options import (
     has_registry,
 )
 from kcluster.errors import UsageError
-from kcluster.world.signals import ENDING_SIGNALS
 
 app = typer.Typer()
 

@@ -163,7 +163,7 @@ def _refuse_both(some: dict[str, Any], others: dict[str, Any]) -> None:
 
 
 def _list_mutants(*, is_json: bool) -> int:
-    from kcluster.sim.mutants import ALL_MUTANTS
+    from kcluster.sim.mutants.catalog import ALL_MUTANTS
     from kcluster.sim.results import SCHEMA
 
     found = ALL_MUTANTS.values()

@@ -47,7 +47,7 @@ def save(
     kcluster snapshot save before-the-test
     """
     from kcluster.supervisor_client.find import connect
-    from kcluster.wire import control as c
+    from kcluster.wire.bus import control as c
 
     if if_not_exists and _exists(name, cluster):
         output.note(f"snapshot {name} already exists, and was not saved again")
@@ -58,7 +58,7 @@ def save(
 
 
 def _exists(name: str, cluster: str) -> bool:
-    from kcluster.processes.snapshot_files import list_snapshots
+    from kcluster.processes.datadir.snapshot_files import list_snapshots
     from kcluster.supervisor_client.find import recorded_cluster
 
     return any(saved.name == name for saved in list_snapshots(recorded_cluster(cluster)[0]))
@@ -81,7 +81,7 @@ def restore(
     """
     from kcluster.cli.reports.recovery import recoveries_shown
     from kcluster.supervisor_client.find import connect
-    from kcluster.wire import control as c
+    from kcluster.wire.bus import control as c
 
     with connect(cluster) as control, recoveries_shown(control):
         control.command(c.RestoreSnapshot(name, milliseconds(timeout)))
@@ -97,7 +97,7 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
     \b
     kcluster snapshot ls
     """
-    from kcluster.processes.snapshot_files import list_snapshots, size_bytes
+    from kcluster.processes.datadir.snapshot_files import list_snapshots, size_bytes
     from kcluster.supervisor_client.find import recorded_cluster
 
     directory, _ = recorded_cluster(cluster)
@@ -125,7 +125,7 @@ def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists =
     \b
     kcluster snapshot rm before-the-test
     """
-    from kcluster.processes.snapshot_files import delete_snapshot
+    from kcluster.processes.datadir.snapshot_files import delete_snapshot
     from kcluster.supervisor_client.find import recorded_cluster
 
     if if_exists and not _exists(name, cluster):

@@ -39,12 +39,12 @@ from kcluster.observe.snapshot import (
 from kcluster.observe.watch import watch as watch_cluster
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect
-from kcluster.wire.faults import ActiveFault
+from kcluster.wire.bus.faults import ActiveFault
 
 if TYPE_CHECKING:
     from rich.console import Group
 
-    from kcluster.client.connect import Target
+    from kcluster.client.transport.connect import Target
 
 app = typer.Typer()
 

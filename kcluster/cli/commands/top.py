@@ -28,7 +28,7 @@ from kcluster.errors import InvalidInput, UsageError
 from kcluster.supervisor_client.find import running_cluster
 
 if TYPE_CHECKING:
-    from kcluster.client.connect import Target
+    from kcluster.client.transport.connect import Target
     from kcluster.registry.client import RegistryClient
     from kcluster.tui.app import Top
     from kcluster.tui.feeds import LoadFeed

@@ -22,9 +22,9 @@ def serve(name: str, host: str | None, port: int | None, *, is_read_only: bool) 
     """`name` stands for the cluster in the title of the page. Each tab runs the command line of
     this process again, so that all other options of `top` apply to it."""
     extras.require("web", "--web")
+    from kcluster.basics.signals import ENDING_SIGNALS
     from kcluster.tui.terminal.ending import Ending
     from kcluster.tui.web.server import Server
-    from kcluster.world.signals import ENDING_SIGNALS
 
     host = (host or LOOPBACK).removeprefix("[").removesuffix("]")
     with listen(host, port or 0, is_read_only=is_read_only) as listener:

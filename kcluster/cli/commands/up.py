@@ -1,7 +1,7 @@
 """`kcluster up`: start a cluster, or report that it is running already.
 
 The command sends the supervisor one line of JSON and reads lines of JSON back; their fields are
-those of the structs in `wire/control.py`. It does not import these structs, because the import
+those of the structs in `wire/bus/control.py`. It does not import these structs, because the import
 would take CPU time from the supervisor, which starts at the same time.
 """
 

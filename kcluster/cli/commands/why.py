@@ -32,7 +32,7 @@ from kcluster.errors import (
     NotFound,
 )
 from kcluster.observe.local_time import clock
-from kcluster.wire.events import isr_text
+from kcluster.wire.bus.events import isr_text
 
 if TYPE_CHECKING:
     from kcluster.observe.causes import Change, History
@@ -81,7 +81,7 @@ def why(
     """
     from kcluster.observe.causes import empty_history, explain
     from kcluster.observe.redeliveries import returned_records
-    from kcluster.processes.journal import read_events
+    from kcluster.processes.datadir.journal import read_events
     from kcluster.supervisor_client.find import holder, recorded_cluster
 
     since_ms = wall_time_ago(since)
@@ -213,7 +213,7 @@ def _state(change: Change) -> str:
 
 def _why_group(group: str, cluster: str, since_ms: int, output_format: WhyFormat) -> None:
     from kcluster.observe.rebalances import explain_group
-    from kcluster.processes.journal import read_events, stored_groups
+    from kcluster.processes.datadir.journal import read_events, stored_groups
     from kcluster.supervisor_client.find import holder, recorded_cluster
 
     listing = f"kcluster group ls -c {cluster}"
@@ -243,8 +243,8 @@ def _why_group(group: str, cluster: str, since_ms: int, output_format: WhyFormat
 
 def _refuse_group(name: str, cluster: str) -> None:
     """Raises UsageError when `name`, which names no partition, is that of a group."""
-    from kcluster.processes.journal import stored_groups
-    from kcluster.processes.workdir import locate
+    from kcluster.processes.datadir.journal import stored_groups
+    from kcluster.processes.datadir.workdir import locate
 
     if name in stored_groups(locate(cluster) / "logs"):
         raise InvalidInput(

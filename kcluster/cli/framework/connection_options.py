@@ -20,7 +20,7 @@ from kcluster.cli.framework.parameters import flag, option
 from kcluster.errors import InvalidInput, UsageError
 
 if TYPE_CHECKING:
-    from kcluster.client.connect import Target
+    from kcluster.client.transport.connect import Target
     from kcluster.registry.client import RegistryClient
 
 _given: dict[str, Any] = {}
@@ -42,7 +42,7 @@ def forget_files() -> None:
 
 def address_in(file: str) -> str:
     """The `bootstrap.servers` of a properties file, or "". May raise UsageError."""
-    from kcluster.client import properties
+    from kcluster.client.security import properties
 
     return _settings(file).get(properties.BOOTSTRAP, "")
 
@@ -202,8 +202,8 @@ def side(
     """One of the two clusters of `copy`, and its schema registry. `name` is a local name, a saved
     name or addresses; None for the addresses in the properties `file`. `url` is that of a registry,
     and `option` the one that gives `name`. Raises UsageError for a read-only name as the target."""
-    from kcluster.client import properties
-    from kcluster.client.connect import Target
+    from kcluster.client.security import properties
+    from kcluster.client.transport.connect import Target
     from kcluster.registry.client import local_registry
     from kcluster.supervisor_client.saved import read_saved, refuse_read_only
 
@@ -243,7 +243,7 @@ def _named_registry(given: Mapping[str, Any], file: str) -> RegistryClient | Non
 def _save(new: NewName, cluster: str, to: Target, url: str | None) -> None:
     """Save the address and the options under a name, if they let us connect."""
     from kcluster.cli.framework import output
-    from kcluster.processes.small_files import replace_file
+    from kcluster.processes.datadir.small_files import replace_file
     from kcluster.supervisor_client import find, saved
 
     name = new.name
@@ -313,27 +313,27 @@ def _saved_values(name: str, *, of_registry: bool = False) -> dict[str, Any]:
 def _settings(file: str) -> dict[str, str]:
     """The settings of a properties file. It is read once, because it may be a pipe."""
     from kcluster.cli.reports import waiting
-    from kcluster.client import properties
+    from kcluster.client.security import properties
 
     with waiting.shown():
         return properties.settings(Path(file))
 
 
 def _target(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) -> Target:
-    from kcluster.client.connect import Target
+    from kcluster.client.transport.connect import Target
 
     if not given:
         return Target(bootstrap) if bootstrap is not None else Target(cluster=cluster)
     if "client_config" in given:
         return _from_file(cluster, bootstrap, given)
-    from kcluster.client.security import ClientSecurity
+    from kcluster.client.security.settings import ClientSecurity
 
     user, password = given.get("user", ""), _password(given)
     has_tls, ca = "tls" in given, given.get("ca", "")
     if bootstrap is None:
         from dataclasses import replace
 
-        from kcluster.client.local_user import local_security
+        from kcluster.client.security.local_user import local_security
 
         bootstrap, security = local_security(cluster, user or None, password)
         security = replace(security, has_tls=has_tls, ca=ca or security.ca)
@@ -350,8 +350,8 @@ def _target(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) -> Ta
 
 def _from_file(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) -> Target:
     from kcluster.cli.reports import waiting
-    from kcluster.client import properties
-    from kcluster.client.connect import Target
+    from kcluster.client.security import properties
+    from kcluster.client.transport.connect import Target
 
     if len(given) > 1:
         other = next(name for name in given if name != "client_config").replace("_", "-")

@@ -18,7 +18,7 @@ from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER
 from kcluster.cli.reports import waiting
 from kcluster.client.admin import GROUPS_MS, Admin, admin_for
-from kcluster.client.connect import Target
+from kcluster.client.transport.connect import Target
 from kcluster.client_core.admin import OPERATION_MS
 from kcluster.errors import (
     ApiError,

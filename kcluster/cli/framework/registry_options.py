@@ -14,9 +14,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from kcluster.client import properties
-from kcluster.client.local_user import local_security
-from kcluster.client.security import ClientSecurity
+from kcluster.client.security import properties
+from kcluster.client.security.local_user import local_security
+from kcluster.client.security.settings import ClientSecurity
 from kcluster.errors import InvalidInput
 from kcluster.registry.client import RegistryClient, local_registry, split_url
 from kcluster.supervisor_client.passwords import given_password

@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import Final
 
-from kcluster.world.signals import ENDING_SIGNALS
+from kcluster.basics.signals import ENDING_SIGNALS
 
 STUCK_S: Final = 1.0
 """After a signal, a terminal is given up when it has taken no output for so long."""

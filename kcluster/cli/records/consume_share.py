@@ -11,7 +11,7 @@ from kcluster.basics.command_hints import quoted
 from kcluster.cli.framework import output
 from kcluster.cli.framework.kafka import admin_of
 from kcluster.cli.records.reading import MEMBER_POLL_MS, WAIT_FOR_TOPIC, Reading, signals
-from kcluster.client.driver import Transport
+from kcluster.client.runners.driver import Transport
 from kcluster.client.share_consumer import ShareConsumer
 from kcluster.client_core.places import Place
 from kcluster.client_core.share_consumer import ShareSettings

@@ -18,12 +18,12 @@ from kcluster.basics.model import counted
 from kcluster.cli.framework import output
 from kcluster.cli.framework.signal_handlers import handling
 from kcluster.cli.records import options
-from kcluster.client.interrupts import uninterrupted
 from kcluster.client.producer import Producer
+from kcluster.client.runners.interrupts import uninterrupted
 from kcluster.client_core.producer import Delivered, Delivery, Failed, ProducerSettings
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
 from kcluster.observe.files.jsonl import Input
-from kcluster.wire.records import Header
+from kcluster.wire.records.batches import Header
 
 CHUNK_BYTES = 1 << 18
 

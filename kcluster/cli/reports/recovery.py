@@ -12,7 +12,7 @@ from kcluster.cli.framework import output
 
 if TYPE_CHECKING:
     from kcluster.supervisor_client.control import ControlClient
-    from kcluster.wire.control import Working
+    from kcluster.wire.bus.control import Working
 
 REPEATED_S = 5.0
 """Time between two lines when the output is not a terminal, where a line cannot be replaced."""

@@ -47,7 +47,7 @@ class _PrintingHandler(logging.Handler):
 @contextmanager
 def shown() -> Iterator[None]:
     """Within the context, print why the client waits. With -q nothing is printed."""
-    from kcluster.client.driver import LOGGER
+    from kcluster.client.runners.driver import LOGGER
 
     logger, handler = logging.getLogger(LOGGER), _PrintingHandler()
     if any(isinstance(other, _PrintingHandler) for other in logger.handlers):

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.admin_calls import AdminCalls
-from kcluster.client.in_threads import BlockingRunner
-from kcluster.client.interrupts import public
+from kcluster.client.runners.interrupts import public
+from kcluster.client.runners.threads import BlockingRunner
 from kcluster.client_core import operations, results
 from kcluster.client_core.operations import (
     LATEST,

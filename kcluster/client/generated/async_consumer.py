@@ -9,8 +9,8 @@ from kcluster.client.consumer_calls import (
     COMMIT_S,
     ConsumerCalls,
 )
-from kcluster.client.in_event_loop import AsyncRunner
-from kcluster.client.interrupts import public
+from kcluster.client.runners.asyncio import AsyncRunner
+from kcluster.client.runners.interrupts import public
 from kcluster.client_core.places import ConsumerRecord
 
 

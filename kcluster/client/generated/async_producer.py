@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from kcluster.client.in_event_loop import AsyncRunner
-from kcluster.client.interrupts import public
 from kcluster.client.producer_calls import CLOSE_S, ProducerCalls
+from kcluster.client.runners.asyncio import AsyncRunner
+from kcluster.client.runners.interrupts import public
 from kcluster.client_core.producer import (
     Delivery,
 )

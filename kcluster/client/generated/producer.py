@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from kcluster.client.in_threads import BlockingRunner
-from kcluster.client.interrupts import public
 from kcluster.client.producer_calls import CLOSE_S, ProducerCalls
+from kcluster.client.runners.interrupts import public
+from kcluster.client.runners.threads import BlockingRunner
 from kcluster.client_core.producer import (
     Delivery,
 )

@@ -119,7 +119,7 @@ class Reassigner:
         """Return the result of `call`, which must do no harm when it is repeated. Raises UsageError
         with the text `failure` when the cluster refuses it."""
         from kcluster.client.admin import Admin  # noqa: PLC0415
-        from kcluster.client.connect import over_bus  # noqa: PLC0415
+        from kcluster.client.transport.connect import over_bus  # noqa: PLC0415
         from kcluster.client_core.exchange import TRANSIENT  # noqa: PLC0415
 
         def attempt() -> T:

@@ -16,7 +16,7 @@ from kcluster.cluster.operations.reassign import check_brokers, usable_brokers
 from kcluster.cluster.operations.reassigner import Reassigner, ReassignmentProgress
 from kcluster.cluster.operations.reassignment_plan import Move
 from kcluster.errors import UsageError
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 
 REMOVE_MS: Final = 70_000
 """Longest time for the supervisor to check with the controller that the broker has no replicas,

@@ -17,7 +17,7 @@ from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.roles import partition_states
 from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.errors import Unhealthy
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 
 POLL_S: Final = 0.02
 """Time between two checks of the ISRs."""

@@ -26,7 +26,7 @@ from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core.broker import requests
 from kcluster.core.broker.connection import OTHER_BROKER, Connection
 from kcluster.core.turn import ON_THE_BUS, Received, Timer, Turn
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call

@@ -75,9 +75,10 @@ from kcluster.core.turn import (
 )
 from kcluster.core.watchers import WatchersDue
 from kcluster.errors import errno_name
-from kcluster.wire import bus, cleanup, clock_moves, monitoring, sealing
-from kcluster.wire.faults import SetFaults
-from kcluster.wire.request_fault import RequestFault
+from kcluster.wire.bus import cleanup, clock_moves, monitoring, sealing
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus.faults import SetFaults
+from kcluster.wire.bus.request_fault import RequestFault
 
 
 class BrokerCore:

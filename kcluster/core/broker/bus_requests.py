@@ -20,10 +20,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.core.turn import Received, Turn
-from kcluster.wire import bus
 from kcluster.wire.apis import api_of
-from kcluster.wire.frame import SIZE, parse_response_header, request_frame
-from kcluster.wire.message import Message, decode
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.frame import SIZE, parse_response_header, request_frame
+from kcluster.wire.codec.message import Message, decode
 
 if TYPE_CHECKING:
     from kcluster.core.broker.known import BrokerState
@@ -75,7 +75,7 @@ class BusRequests:
         turn.send(broker_id, bus.KafkaRequest(number), [b"".join(parts)[SIZE.size :]])
 
     def send_commands(self, turn: Turn, broker_id: int, commands: bytes, done: OnPayload) -> None:
-        """Like `send`, for the encoded commands of `wire/share_commands.py`."""
+        """Like `send`, for the encoded commands of `wire/bus/share_commands.py`."""
         _, correlation = self._wait(turn, broker_id, done)
         turn.send(broker_id, bus.ShareRequest(correlation), [commands])
 

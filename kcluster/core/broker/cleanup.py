@@ -15,7 +15,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.core.log import ages
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.core.turn import Turn
-from kcluster.wire.cleanup import CleanedLog, CleanedUp, CleanUp, Kept
+from kcluster.wire.bus.cleanup import CleanedLog, CleanedUp, CleanUp, Kept
 
 if TYPE_CHECKING:
     from kcluster.core.broker.compactions import Compactions

@@ -32,7 +32,7 @@ from kcluster.core.log.compaction import plan
 from kcluster.core.log.compaction.swap import Stage, Swap, delete_cleaned
 from kcluster.core.turn import Delete, Received, Replace, Timer, Turn
 from kcluster.errors import CorruptLogError
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 
 if TYPE_CHECKING:
     from kcluster.core.broker.checkpoints import Checkpoints

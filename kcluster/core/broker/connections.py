@@ -22,10 +22,11 @@ import msgspec
 from kcluster.basics.model import java_address
 from kcluster.core.broker.connection import Connection, Gate, OpenRequest
 from kcluster.core.turn import ON_THE_BUS, Buffer, Files, Origin, Part, Span, Turn
-from kcluster.wire import bus, monitoring
 from kcluster.wire.apis import APIS
-from kcluster.wire.frame import RequestHeader, response_frame
-from kcluster.wire.message import Message, encode_parts
+from kcluster.wire.bus import monitoring
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.frame import RequestHeader, response_frame
+from kcluster.wire.codec.message import Message, encode_parts
 
 if TYPE_CHECKING:
     from kcluster.config import Settings

@@ -23,7 +23,7 @@ from kcluster.basics.model import COORDINATOR
 from kcluster.core import traces
 from kcluster.core.turn import Timer, Turn
 from kcluster.errors import ErrorCode
-from kcluster.wire.bus import (
+from kcluster.wire.bus.servers import (
     AlterPartition,
     Heartbeat,
     HeartbeatReply,

@@ -12,7 +12,7 @@ from kcluster.errors import ErrorCode
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.wire.message import Message
+    from kcluster.wire.codec.message import Message
 
 Condition = Callable[[], bool]
 Then = Callable[[Turn], None]

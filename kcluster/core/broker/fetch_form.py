@@ -9,10 +9,10 @@ import struct
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import READ_COMMITTED, TopicId, TopicPartition
-from kcluster.wire import varint
 from kcluster.wire.apis import APIS
-from kcluster.wire.frame import CLIENT_ID_AT, KIND, SIZE, response_frame
-from kcluster.wire.message import encode_parts
+from kcluster.wire.codec import varint
+from kcluster.wire.codec.frame import CLIENT_ID_AT, KIND, SIZE, response_frame
+from kcluster.wire.codec.message import encode_parts
 from kcluster.wire.messages.fetch import (
     FetchableTopicResponse,
     FetchRequest,

@@ -22,9 +22,9 @@ from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.core.turn import Buffer, Turn
 from kcluster.errors import ErrorCode
 from kcluster.wire.apis import APIS
-from kcluster.wire.bus import Forward, Forwarded
-from kcluster.wire.error_answers import refusal
-from kcluster.wire.message import Message, decode
+from kcluster.wire.bus.servers import Forward, Forwarded
+from kcluster.wire.codec.message import Message, decode
+from kcluster.wire.error_responses import refusal
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call

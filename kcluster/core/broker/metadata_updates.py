@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.roles import Roles
     from kcluster.core.replication.streams import OutgoingStreams
     from kcluster.core.turn import Received, Turn
-    from kcluster.wire import bus
+    from kcluster.wire.bus import servers as bus
 
 
 class MetadataUpdates:

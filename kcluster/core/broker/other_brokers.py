@@ -23,7 +23,7 @@ from typing import Final
 
 from kcluster.core.metadata.image import BrokerImage, ClusterImage
 from kcluster.core.turn import Turn
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 
 ELECTION_MS: Final = 50
 """How long a response waits for the successor of a leader that has failed (REP-9)."""

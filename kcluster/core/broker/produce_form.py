@@ -10,17 +10,17 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.errors import RemoteProtocolError
-from kcluster.wire import varint
 from kcluster.wire.apis import APIS
-from kcluster.wire.frame import CLIENT_ID_AT, KIND, SIZE, response_frame
-from kcluster.wire.message import encode_parts
+from kcluster.wire.codec import varint
+from kcluster.wire.codec.frame import CLIENT_ID_AT, KIND, SIZE, response_frame
+from kcluster.wire.codec.message import encode_parts
 from kcluster.wire.messages.produce import (
     PartitionProduceResponse,
     ProduceRequest,
     ProduceResponse,
     TopicProduceResponse,
 )
-from kcluster.wire.records import HEADER_BYTES
+from kcluster.wire.records.batches import HEADER_BYTES
 
 if TYPE_CHECKING:
     from kcluster.core.log.partition_log import Appended

@@ -14,7 +14,7 @@ from kcluster.core.broker.known import BrokerState
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.core.turn import Turn
 from kcluster.errors import ErrorCode
-from kcluster.wire.bus import AllocateProducerIds, ProducerIdBlock
+from kcluster.wire.bus.servers import AllocateProducerIds, ProducerIdBlock
 
 OnProducerId = Callable[[Turn, ErrorCode, int], None]
 """(turn, error, producer id)."""

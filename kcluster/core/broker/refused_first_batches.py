@@ -19,7 +19,7 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING, Final
 
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.records import HEADER_BYTES, read_header
+from kcluster.wire.records.batches import HEADER_BYTES, read_header
 
 if TYPE_CHECKING:
     from kcluster.core.log.partition_log import PartitionLog

@@ -18,8 +18,8 @@ from kcluster.basics.model import NO_EPOCH
 from kcluster.core.broker import leadership
 from kcluster.core.broker.fetch_form import EXAMPLE_OFFSET, OFFSET, FetchTemplate
 from kcluster.errors import CorruptLogError
-from kcluster.wire.frame import KIND, SIZE
-from kcluster.wire.message import encode
+from kcluster.wire.codec.frame import KIND, SIZE
+from kcluster.wire.codec.message import encode
 from kcluster.wire.messages.fetch import FetchRequest
 
 if TYPE_CHECKING:

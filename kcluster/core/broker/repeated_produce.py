@@ -20,9 +20,9 @@ from kcluster.core.broker.apis import produce
 from kcluster.core.broker.produce_form import ProduceTemplate
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire import varint
 from kcluster.wire.apis import APIS
-from kcluster.wire.frame import KIND, SIZE, RequestHeader
+from kcluster.wire.codec import varint
+from kcluster.wire.codec.frame import KIND, SIZE, RequestHeader
 from kcluster.wire.messages.produce import (
     PartitionProduceResponse,
     ProduceRequest,

@@ -37,8 +37,8 @@ from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.replication.replica import Replica
 from kcluster.core.turn import Delete, Rename, Replace, Synced, Turn
 from kcluster.errors import CorruptLogError, errno_name
-from kcluster.wire.bus import LogEnd
-from kcluster.wire.monitoring import OldestTransaction, ReplicaState
+from kcluster.wire.bus.monitoring import OldestTransaction, ReplicaState
+from kcluster.wire.bus.servers import LogEnd
 
 _DIRECTORY: Final = re.compile(r"(?P<topic>.+)-(?P<partition>\d+)")
 _METADATA_LOG: Final = "__cluster_metadata"

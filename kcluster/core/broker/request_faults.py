@@ -1,4 +1,4 @@
-"""Lets requests of clients fail on demand: see `RequestFault` in `kcluster/wire/request_fault.py`.
+"""Lets requests of clients fail on demand: see `RequestFault` in `kcluster/wire/bus/request_fault.py`.
 
     request -> RequestFaults.begin -> refused, late or ignored: no handler sees it, or only later
                                   `-> handler -> response -> FaultyResponse: an error, late, or none
@@ -24,11 +24,11 @@ from kcluster.core.broker.addresses import endpoints
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.errors import ErrorCode
 from kcluster.wire.apis import API_VERSIONS, SHARE_FETCH
-from kcluster.wire.error_answers import divide, join, put_error, refusal, topics_of
-from kcluster.wire.faults import FaultStruck
-from kcluster.wire.message import Message, Struct, encode
+from kcluster.wire.bus.faults import FaultStruck
+from kcluster.wire.bus.request_fault import RequestFault
+from kcluster.wire.codec.message import Message, Struct, encode
+from kcluster.wire.error_responses import divide, join, put_error, refusal, topics_of
 from kcluster.wire.messages import fetch, produce
-from kcluster.wire.request_fault import RequestFault
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call

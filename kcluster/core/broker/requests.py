@@ -18,8 +18,8 @@ from kcluster.core.broker.connection import NAME_CHARACTERS, OTHER_BROKER
 from kcluster.core.broker.connections import NO_BODY, Call
 from kcluster.errors import RemoteProtocolError, TooManyElementsError
 from kcluster.wire.apis import APIS, SHARE_ACKNOWLEDGE, SHARE_FETCH
-from kcluster.wire.frame import parse_request_header
-from kcluster.wire.message import decode
+from kcluster.wire.codec.frame import parse_request_header
+from kcluster.wire.codec.message import decode
 from kcluster.wire.messages.fetch import FetchRequest
 from kcluster.wire.messages.produce import ProduceRequest
 

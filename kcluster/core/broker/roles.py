@@ -30,7 +30,7 @@ from kcluster.core.replication.progress import NEVER
 from kcluster.core.replication.replica import Replica
 from kcluster.core.turn import Received, Timer, Turn
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 
 if TYPE_CHECKING:
     from kcluster.core.broker.controller_channel import ControllerChannel

@@ -40,9 +40,9 @@ from kcluster.core.signin.tokens import TokenRules
 from kcluster.core.turn import Timer
 from kcluster.errors import ErrorCode, RemoteProtocolError
 from kcluster.wire.apis import API_VERSIONS, APIS, SASL_AUTHENTICATE, SASL_HANDSHAKE
-from kcluster.wire.error_answers import refusal
-from kcluster.wire.frame import SIZE, parse_request_header
-from kcluster.wire.message import decode
+from kcluster.wire.codec.frame import SIZE, parse_request_header
+from kcluster.wire.codec.message import decode
+from kcluster.wire.error_responses import refusal
 from kcluster.wire.messages.sasl_authenticate import SaslAuthenticateResponse
 from kcluster.wire.messages.sasl_handshake import SaslHandshakeResponse
 

@@ -13,7 +13,7 @@ from kcluster.core.metadata import records
 from kcluster.core.replication.replica import Replica
 from kcluster.core.turn import Received, Turn
 from kcluster.core.watchers import Watchers, WatchersDue
-from kcluster.wire import monitoring
+from kcluster.wire.bus import monitoring
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Connections

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from kcluster.errors import ErrorCode
-from kcluster.wire.message import decode, encode
+from kcluster.wire.codec.message import decode, encode
 from kcluster.wire.messages.create_topics import (
     CreatableTopic,
     CreatableTopicResult,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection
 
-from kcluster.wire.monitoring import Traffic
+from kcluster.wire.bus.monitoring import Traffic
 
 
 class TrafficCounts:

@@ -25,7 +25,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.core.broker.verification import UNCERTAIN
 from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.records import HEADER_BYTES, read_header
+from kcluster.wire.records.batches import HEADER_BYTES, read_header
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call

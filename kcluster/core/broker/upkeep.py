@@ -16,9 +16,9 @@ from kcluster.core.broker.compactions import Compactions
 from kcluster.core.log.retention import DeletionDue
 from kcluster.core.turn import Received, Timer, Turn
 from kcluster.errors import CorruptLogError
-from kcluster.wire.cleanup import CleanUp
-from kcluster.wire.clock_moves import ClockMoved, MoveClock
-from kcluster.wire.sealing import Seal, Sealed
+from kcluster.wire.bus.cleanup import CleanUp
+from kcluster.wire.bus.clock_moves import ClockMoved, MoveClock
+from kcluster.wire.bus.sealing import Seal, Sealed
 
 if TYPE_CHECKING:
     from kcluster.core.broker.checkpoints import Checkpoints

@@ -31,7 +31,7 @@ from kcluster.core.controller.partitions import Partitions
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.traces import BrokerFenced, BrokerRegistered, BrokerUnfenced, Cause
-from kcluster.wire.bus import Heartbeat, ProcessState, Register
+from kcluster.wire.bus.servers import Heartbeat, ProcessState, Register
 
 RUNNING_STATES = ("starting", "running", "paused")
 """States of a process that has not ended."""

@@ -49,9 +49,10 @@ from kcluster.core.turn import (
 )
 from kcluster.core.watchers import Watchers, WatchersDue
 from kcluster.errors import ApiError, DiskError, ErrorCode, errno_name
-from kcluster.wire import bus, monitoring
 from kcluster.wire.apis import ALTER_PARTITION_REASSIGNMENTS, ELECT_LEADERS
-from kcluster.wire.clock_moves import ClockMoved, MoveClock
+from kcluster.wire.bus import monitoring
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus.clock_moves import ClockMoved, MoveClock
 
 START_WAIT_MS = 200
 """How long the first elections wait for all expected brokers, after the first one has been heard

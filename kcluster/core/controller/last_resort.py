@@ -22,7 +22,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from kcluster.basics.model import NO_LEADER
-from kcluster.wire.bus import LogEnd
+from kcluster.wire.bus.servers import LogEnd
 
 
 def choose(

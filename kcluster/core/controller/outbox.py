@@ -26,8 +26,9 @@ from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.metadata_log import MetadataLog
 from kcluster.core.turn import Buffer, Timer, Turn
-from kcluster.wire import bus, monitoring
-from kcluster.wire.clock_moves import ClockMoved
+from kcluster.wire.bus import monitoring
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus.clock_moves import ClockMoved
 
 FORWARD_WAIT_MS = 1000
 """How long a response waits until the brokers have applied the change (REP-10)."""

@@ -44,7 +44,7 @@ from kcluster.core.traces import (
     Warned,
 )
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.bus import IsrChange, IsrOutcome, LogEnd
+from kcluster.wire.bus.servers import IsrChange, IsrOutcome, LogEnd
 
 PartitionKey = tuple[bytes, int]
 """(topic id, partition)."""

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator
 from typing import Final, Protocol
 
 from kcluster.errors import CorruptLogError, RemoteProtocolError
-from kcluster.wire.latest_records import LatestRecords
+from kcluster.wire.records.latest_records import LatestRecords
 
 REPLAYED_AT_ONCE: Final = 200
 """How many records are applied in one turn. This takes a few milliseconds."""

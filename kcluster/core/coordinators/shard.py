@@ -36,7 +36,7 @@ from kcluster.core.coordinators.loading import LoadedLog, Loading
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
-from kcluster.wire.records import TRANSACTIONAL, Record, build_batch
+from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.transactions.transaction import Producer

@@ -23,9 +23,7 @@ from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import NO_EPOCH, OFFSETS_TOPIC
 from kcluster.core.coordinators.shard import Phase, Shard, ShardLog
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire import share_state_records as records
-from kcluster.wire.records import Record
-from kcluster.wire.share_commands import (
+from kcluster.wire.bus.share_commands import (
     Command,
     Decision,
     Delete,
@@ -35,7 +33,9 @@ from kcluster.wire.share_commands import (
     ShareKey,
     Write,
 )
-from kcluster.wire.share_state_records import ShareSnapshotValue
+from kcluster.wire.records import share_state_records as records
+from kcluster.wire.records.batches import Record
+from kcluster.wire.records.share_state_records import ShareSnapshotValue
 
 if TYPE_CHECKING:
     from kcluster.core.metadata.image import ClusterImage

@@ -14,8 +14,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC
-from kcluster.wire.batch_header import Field
-from kcluster.wire.records import LOG_APPEND_TIME
+from kcluster.wire.records.batch_header import Field
+from kcluster.wire.records.batches import LOG_APPEND_TIME
 
 if TYPE_CHECKING:
     from kcluster.core.log.log_state import LogState

@@ -17,8 +17,8 @@ from __future__ import annotations
 from typing import Final
 
 from kcluster.core.turn import Delete, Files, Replace, Turn
-from kcluster.wire.batch_header import Field, size_of
-from kcluster.wire.records import HEADER, HEADER_BYTES, MAGIC, check_crc
+from kcluster.wire.records.batch_header import Field, size_of
+from kcluster.wire.records.batches import HEADER, HEADER_BYTES, MAGIC, check_crc
 
 FILE_NAME: Final = "partition.damage"
 

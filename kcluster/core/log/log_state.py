@@ -26,9 +26,9 @@ from kcluster.core.log.segment import Segment
 from kcluster.core.log.segments import Segments
 from kcluster.core.log.syncs import Syncs
 from kcluster.core.turn import Append, Buffer, Files, Replace, Synced, Turn
-from kcluster.wire.batch_header import Field, Header
-from kcluster.wire.markers import read_marker
-from kcluster.wire.records import CONTROL
+from kcluster.wire.records.batch_header import Field, Header
+from kcluster.wire.records.batches import CONTROL
+from kcluster.wire.records.markers import read_marker
 
 
 class Staged(msgspec.Struct):

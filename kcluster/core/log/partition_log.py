@@ -27,9 +27,9 @@ from kcluster.core.log.transaction_index import AbortedTransaction
 from kcluster.core.log.validation import validate
 from kcluster.core.turn import Append, Buffer, Turn
 from kcluster.errors import ApiError, ErrorCode, errno_name
-from kcluster.wire.batch_header import Field, Header, last_offset_of, size_of
-from kcluster.wire.markers import read_marker
-from kcluster.wire.records import HEADER, TRANSACTIONAL, Record, patch
+from kcluster.wire.records.batch_header import Field, Header, last_offset_of, size_of
+from kcluster.wire.records.batches import HEADER, TRANSACTIONAL, Record, patch
+from kcluster.wire.records.markers import read_marker
 
 __all__ = ["Appended", "PartitionLog", "ReadResult", "Restart"]
 

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 from kcluster.config import LONG_MAX
 from kcluster.core.log.producers import Producers
 from kcluster.core.turn import Buffer
-from kcluster.wire.batch_header import Field, Header, size_of
-from kcluster.wire.markers import read_marker
-from kcluster.wire.records import CONTROL, HEADER
+from kcluster.wire.records.batch_header import Field, Header, size_of
+from kcluster.wire.records.batches import CONTROL, HEADER
+from kcluster.wire.records.markers import read_marker
 
 if TYPE_CHECKING:
     from kcluster.core.log.log_state import LogState

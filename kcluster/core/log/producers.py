@@ -46,9 +46,9 @@ from kcluster.basics.limits import LIMITS
 from kcluster.core.log.transaction_index import AbortedTransaction
 from kcluster.core.log.unfinished_transactions import ENDED_BYTES, UnfinishedTransactions
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
-from kcluster.wire.batch_header import Field, Header
-from kcluster.wire.markers import Marker
-from kcluster.wire.records import TRANSACTIONAL
+from kcluster.wire.records.batch_header import Field, Header
+from kcluster.wire.records.batches import TRANSACTIONAL
+from kcluster.wire.records.markers import Marker
 
 BATCHES_KEPT: Final = 5
 SEQUENCE_MASK: Final = 0x7FFFFFFF

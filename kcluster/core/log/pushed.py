@@ -7,8 +7,8 @@ from fastcrc import crc32
 from kcluster.basics.model import TopicPartition
 from kcluster.core.turn import Buffer
 from kcluster.errors import CorruptLogError
-from kcluster.wire.batch_header import Field, Header
-from kcluster.wire.records import CRC_START, HEADER, HEADER_BYTES, LENGTH_OVERHEAD, MAGIC
+from kcluster.wire.records.batch_header import Field, Header
+from kcluster.wire.records.batches import CRC_START, HEADER, HEADER_BYTES, LENGTH_OVERHEAD, MAGIC
 
 
 def check_pushed(tp: TopicPartition, buffer: Buffer, expected: int, epoch: int) -> list[Header]:

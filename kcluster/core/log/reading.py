@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, NamedTuple
 from kcluster.core.log.segment import Segment
 from kcluster.core.turn import Span
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
-from kcluster.wire import records as wire_records
-from kcluster.wire.batch_header import Field, Header
-from kcluster.wire.records import Record
+from kcluster.wire.records import batches as wire_records
+from kcluster.wire.records.batch_header import Field, Header
+from kcluster.wire.records.batches import Record
 
 if TYPE_CHECKING:
     from kcluster.core.log.log_state import LogState

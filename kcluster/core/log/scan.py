@@ -13,8 +13,8 @@ from typing import Final
 from kcluster.core.log.leader_epochs import LeaderEpochs
 from kcluster.core.turn import Files
 from kcluster.errors import CorruptLogError
-from kcluster.wire.batch_header import Field, Header
-from kcluster.wire.records import HEADER, HEADER_BYTES, LENGTH_OVERHEAD, MAGIC, check_crc
+from kcluster.wire.records.batch_header import Field, Header
+from kcluster.wire.records.batches import HEADER, HEADER_BYTES, LENGTH_OVERHEAD, MAGIC, check_crc
 
 CHECK_BYTES: Final = 1 << 20
 """How much is read from the file at a time."""

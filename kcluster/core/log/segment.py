@@ -26,8 +26,8 @@ from kcluster.core.log.segment_indexes import SegmentIndexes
 from kcluster.core.log.transaction_index import TransactionIndex
 from kcluster.core.turn import Files, Turn
 from kcluster.errors import CorruptLogError
-from kcluster.wire.batch_header import Field, Header, last_offset_of, size_of
-from kcluster.wire.records import HEADER, HEADER_BYTES, MAGIC
+from kcluster.wire.records.batch_header import Field, Header, last_offset_of, size_of
+from kcluster.wire.records.batches import HEADER, HEADER_BYTES, MAGIC
 
 KNOWN_POSITIONS: Final = 512
 """Maximum number of batch positions in `Segment.known`."""

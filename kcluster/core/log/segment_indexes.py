@@ -22,8 +22,8 @@ from kcluster.core.log.index import (
 )
 from kcluster.core.turn import Delete, Files, Replace, Turn
 from kcluster.errors import CorruptLogError
-from kcluster.wire.batch_header import Field, Header, last_offset_of, size_of
-from kcluster.wire.records import HEADER, HEADER_BYTES, MAGIC
+from kcluster.wire.records.batch_header import Field, Header, last_offset_of, size_of
+from kcluster.wire.records.batches import HEADER, HEADER_BYTES, MAGIC
 
 if TYPE_CHECKING:
     from kcluster.core.log.segment import Segment

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 
 from kcluster.core.log.segment import Segment
 from kcluster.errors import CorruptLogError, RemoteProtocolError
-from kcluster.wire import record_skim
-from kcluster.wire.batch_header import Field, Header, last_offset_of, size_of
-from kcluster.wire.compression import TooLargeError
+from kcluster.wire.records import skim
+from kcluster.wire.records.batch_header import Field, Header, last_offset_of, size_of
+from kcluster.wire.records.compression import TooLargeError
 
 if TYPE_CHECKING:
     from kcluster.core.log.log_state import LogState
@@ -106,6 +106,6 @@ def _times(
     data = log.files.read(segment.path, position, size)
     with suppress(RemoteProtocolError):
         try:
-            yield from record_skim.times(header, data)
+            yield from skim.times(header, data)
         except TooLargeError:
             yield max(header[Field.BASE_OFFSET], log.log_start_offset), header[Field.MAX_TIMESTAMP]

@@ -32,10 +32,8 @@ from kcluster.basics.model import TopicPartition
 from kcluster.config import LONG_MAX, LogConfig
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode, InvalidRecords, RemoteProtocolError
-from kcluster.wire.batch_header import Field, Header
-from kcluster.wire.compression import TooLargeError
-from kcluster.wire.record_skim import skim
-from kcluster.wire.records import (
+from kcluster.wire.records.batch_header import Field, Header
+from kcluster.wire.records.batches import (
     COMPRESSION_MASK,
     CONTROL,
     CRC_START,
@@ -49,6 +47,8 @@ from kcluster.wire.records import (
     TRANSACTIONAL,
     stamp,
 )
+from kcluster.wire.records.compression import TooLargeError
+from kcluster.wire.records.skim import skim
 
 ZSTD: Final = 4
 NO_PRODUCER: Final = -1

@@ -28,7 +28,7 @@ import msgspec
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import Files
 from kcluster.errors import CorruptLogError, RemoteProtocolError
-from kcluster.wire.records import (
+from kcluster.wire.records.batches import (
     HEADER_BYTES,
     BatchHeader,
     Record,

@@ -28,7 +28,7 @@ from kcluster.core.log.producers import Producers
 from kcluster.core.replication.follower_state import Phase
 from kcluster.core.turn import Buffer, Timer, Turn
 from kcluster.errors import CorruptLogError
-from kcluster.wire.bus import (
+from kcluster.wire.bus.servers import (
     ABANDONED,
     Ack,
     AckEntry,

@@ -35,7 +35,7 @@ from kcluster.core.purgatory import OffsetQueue
 from kcluster.core.replication.progress import NEVER, FollowerProgress
 from kcluster.core.turn import Buffer
 from kcluster.errors import ErrorCode
-from kcluster.wire.bus import IsrChange, IsrOutcome
+from kcluster.wire.bus.servers import IsrChange, IsrOutcome
 
 if TYPE_CHECKING:
     from kcluster.core.log.partition_log import PartitionLog

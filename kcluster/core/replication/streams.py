@@ -36,7 +36,7 @@ from kcluster.core.replication.stream import Peer, Stream
 from kcluster.core.replication.throttle import Throttles
 from kcluster.core.turn import Buffer, Timer, Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
-from kcluster.wire.bus import (
+from kcluster.wire.bus.servers import (
     ABANDONED,
     AckEntry,
     Diverge,
@@ -47,7 +47,7 @@ from kcluster.wire.bus import (
     Refuse,
     RefuseEntry,
 )
-from kcluster.wire.record_walk import start_empty_at, starts_empty_before
+from kcluster.wire.records.walk import start_empty_at, starts_empty_before
 
 if TYPE_CHECKING:
     from kcluster.core.log.partition_log import PartitionLog

@@ -13,7 +13,7 @@ import msgspec
 
 from kcluster.basics.model import TopicPartition
 from kcluster.core.turn import Volume
-from kcluster.wire.batch_header import Field, Header, last_offset_of
+from kcluster.wire.records.batch_header import Field, Header, last_offset_of
 
 
 class Damage(msgspec.Struct, frozen=True, order=True):

@@ -39,8 +39,8 @@ from kcluster.observe.files.dump_log import (
     file_offset,
     show_metadata,
 )
-from kcluster.wire.batch_header import last_offset_of
-from kcluster.wire.records import HEADER, HEADER_BYTES
+from kcluster.wire.records.batch_header import last_offset_of
+from kcluster.wire.records.batches import HEADER, HEADER_BYTES
 
 
 class IndexEntry(msgspec.Struct, frozen=True):

@@ -29,10 +29,8 @@ from kcluster.errors import CorruptLogError, RemoteProtocolError
 from kcluster.observe.files.checked_replica import ReadOnlyFiles
 from kcluster.observe.files.record_json import content_field, header_list
 from kcluster.observe.files.verify_log import base_offsets
-from kcluster.wire import group_records, transaction_records
-from kcluster.wire.compression import Compression
-from kcluster.wire.markers import decode_marker
-from kcluster.wire.records import (
+from kcluster.wire.records import group_records, transaction_records
+from kcluster.wire.records.batches import (
     HEADER_BYTES,
     MAGIC,
     BatchHeader,
@@ -41,6 +39,8 @@ from kcluster.wire.records import (
     read_header,
     read_records,
 )
+from kcluster.wire.records.compression import Compression
+from kcluster.wire.records.markers import decode_marker
 
 CODECS: Final = {int(codec): codec.name.lower() for codec in Compression}
 _OFFSET: Final = re.compile(r"^(\d{20})\.")
@@ -263,7 +263,7 @@ def _transaction(key: bytes, value: bytes | None) -> dict[str, Any] | None:
 
 
 def _share_state(key: bytes, value: bytes | None) -> dict[str, Any] | None:
-    from kcluster.wire import share_state_records as stored  # noqa: PLC0415 - rarely needed
+    from kcluster.wire.records import share_state_records as stored  # noqa: PLC0415 - rarely needed
 
     decoded = stored.decode_key(key)
     if decoded is None:

@@ -22,7 +22,7 @@ import msgspec
 
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.observe.files.encodings import odd_character
-from kcluster.wire.records import Header
+from kcluster.wire.records.batches import Header
 
 EXAMPLE: Final = '{"key": "user-7", "value": "...", "headers": {"source": "web"}}'
 

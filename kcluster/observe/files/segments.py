@@ -23,7 +23,7 @@ from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError, RemoteProtocolError
 from kcluster.observe.files.checked_replica import ReadOnlyFiles
 from kcluster.observe.files.verify_log import base_offsets, sibling
-from kcluster.wire.records import HEADER_BYTES, BatchHeader, batches, read_header
+from kcluster.wire.records.batches import HEADER_BYTES, BatchHeader, batches, read_header
 
 READ_BYTES: Final = 1 << 20
 """Bytes to read at a time. Of a larger batch, only the header is read."""

@@ -38,7 +38,7 @@ from kcluster.observe.files.checked_replica import (
 from kcluster.observe.files.segments import data_dir
 from kcluster.observe.files.verify_compacted import CompactedLog, differences
 from kcluster.observe.files.verify_log import check_log
-from kcluster.wire.monitoring import ReplicaState
+from kcluster.wire.bus.monitoring import ReplicaState
 
 T = TypeVar("T")
 ReplicaStates = dict[int, dict[tuple[str, int], ReplicaState]]

@@ -21,8 +21,8 @@ from kcluster.errors import RemoteProtocolError
 from kcluster.observe.files.checked_replica import CheckedReplica, ReadOnlyFiles, StoredBatch
 from kcluster.observe.files.verify_log import check_log
 from kcluster.observe.files.verify_transactions import OpenTransactions
-from kcluster.wire.batch_header import Field
-from kcluster.wire.records import CONTROL, TRANSACTIONAL, Record, read_records
+from kcluster.wire.records.batch_header import Field
+from kcluster.wire.records.batches import CONTROL, TRANSACTIONAL, Record, read_records
 
 Differences = dict[tuple[int, int], tuple[str, int]]
 """(text, offset) of the first difference, by (broker, other broker). The id of the other broker has

@@ -22,8 +22,8 @@ from kcluster.core.log.segment import INDEX, LOG, SNAPSHOT, TIME_INDEX, file_nam
 from kcluster.errors import CorruptLogError
 from kcluster.observe.files.checked_replica import CheckedReplica, ReadOnlyFiles, StoredBatch
 from kcluster.observe.files.verify_transactions import IndexCheck, OpenTransactions
-from kcluster.wire.batch_header import Field, last_offset_of, size_of
-from kcluster.wire.records import DELETE_HORIZON
+from kcluster.wire.records.batch_header import Field, last_offset_of, size_of
+from kcluster.wire.records.batches import DELETE_HORIZON
 
 OFFSET_DIGITS: Final = 20
 

@@ -6,9 +6,9 @@ from kcluster.core.log.segment import TXN_INDEX
 from kcluster.core.log.transaction_index import TransactionIndex
 from kcluster.errors import CorruptLogError
 from kcluster.observe.files.checked_replica import CheckedReplica, ReadOnlyFiles, StoredBatch
-from kcluster.wire.batch_header import Field
-from kcluster.wire.markers import read_marker
-from kcluster.wire.records import CONTROL, TRANSACTIONAL
+from kcluster.wire.records.batch_header import Field
+from kcluster.wire.records.batches import CONTROL, TRANSACTIONAL
+from kcluster.wire.records.markers import read_marker
 
 
 class OpenTransactions:

@@ -14,7 +14,7 @@ from kcluster.client_core.admin import Ask, Operation, Pause
 from kcluster.client_core.exchange import Exchange, second_connection
 from kcluster.errors import DENIALS, ApiError, ErrorCode, error_name
 from kcluster.wire.apis import api_of
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 
 REFUSED_MS: Final = 600_000
 """A refused request is repeated after this time. Each denial is a line in the broker's log."""

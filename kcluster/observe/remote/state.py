@@ -11,7 +11,7 @@ from kcluster.basics import clock
 from kcluster.basics.model import COORDINATOR, printable
 from kcluster.observe.held_back import HeldBack
 from kcluster.observe.snapshot import Key, PartitionStatus
-from kcluster.wire.events import NO_BROKER, ClusterEvent
+from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
 from kcluster.wire.messages.metadata import MetadataResponsePartition
 
 EVENTS_MAX: Final = 10_000

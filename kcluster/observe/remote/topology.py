@@ -13,7 +13,7 @@ from kcluster.client_core.admin import Operation
 from kcluster.errors import ErrorCode
 from kcluster.observe.remote.query import Channel, QueryFailed, Unsupported, check
 from kcluster.observe.remote.state import Broker, ClusterState, Partition, Topic
-from kcluster.wire.events import isr_text, leader_text, replicas_text
+from kcluster.wire.bus.events import isr_text, leader_text, replicas_text
 from kcluster.wire.messages.describe_cluster import DescribeClusterRequest
 from kcluster.wire.messages.metadata import (
     MetadataRequest,

@@ -10,8 +10,8 @@ import msgspec
 
 from kcluster.basics import clock
 from kcluster.basics.model import printable
-from kcluster.client.connect import Target
-from kcluster.client.driver import Driver
+from kcluster.client.runners.driver import Driver
+from kcluster.client.transport.connect import Target
 from kcluster.errors import (
     ApiError,
     AuthenticationFailed,

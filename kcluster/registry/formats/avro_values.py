@@ -26,7 +26,7 @@ from kcluster.registry.formats.avro_logical_types import (
 )
 from kcluster.registry.formats.avro_types import INTEGERS, Type, listed, shown
 from kcluster.registry.formats.schema import DEPTH_MAX, InvalidValue
-from kcluster.wire import varint
+from kcluster.wire.codec import varint
 
 STEPS_FREE: Final = 100_000
 STEPS_PER_BYTE: Final = 4

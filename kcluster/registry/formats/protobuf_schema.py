@@ -44,7 +44,7 @@ from kcluster.registry.formats.schema import (
     SchemaField,
     SchemaType,
 )
-from kcluster.wire import varint
+from kcluster.wire.codec import varint
 
 _GOOGLE_PACKAGES: Final = {
     "google.protobuf": "any api descriptor duration empty field_mask source_context struct "

@@ -16,9 +16,9 @@ from dataclasses import asdict, dataclass
 from typing import Any, Final
 
 from kcluster.basics.model import address_text
-from kcluster.client import connect
 from kcluster.client.admin import admin_for
-from kcluster.client.security import ClientSecurity
+from kcluster.client.security.settings import ClientSecurity
+from kcluster.client.transport import connect
 from kcluster.tools.bench import topic
 from kcluster.tools.bench.connection import Address
 from kcluster.tools.bench.produce import Connections, Load, Round

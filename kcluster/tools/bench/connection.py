@@ -6,7 +6,7 @@ import socket
 from typing import Final
 
 from kcluster.basics.model import address_text
-from kcluster.client.security import ClientSecurity
+from kcluster.client.security.settings import ClientSecurity
 from kcluster.errors import (
     NotRunning,
 )
@@ -27,7 +27,7 @@ def connected(address: Address, security: ClientSecurity | None, timeout_s: floa
         if security is None:
             opened = socket.create_connection(address, CONNECT_S)
         else:
-            from kcluster.client.access import open_socket  # noqa: PLC0415 - it imports ssl
+            from kcluster.client.security.access import open_socket  # noqa: PLC0415 - it imports ssl
 
             opened = open_socket(address, security, CONNECT_S)
     except OSError as error:

@@ -11,13 +11,13 @@ import struct
 import time
 from typing import Final
 
-from kcluster.client.security import ClientSecurity
+from kcluster.client.security.settings import ClientSecurity
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.tools.bench.connection import CLIENT_ID, RESPONSE_S, Address, connected
 from kcluster.tools.bench.produce import Round, percentiles_us
-from kcluster.wire.frame import request_frame
+from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic
-from kcluster.wire.records import HEADER_BYTES
+from kcluster.wire.records.batches import HEADER_BYTES
 
 VERSION: Final = 11
 FETCH_BYTES: Final = 1 << 20

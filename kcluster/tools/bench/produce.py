@@ -23,12 +23,12 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Final
 
-from kcluster.client.security import ClientSecurity
+from kcluster.client.security.settings import ClientSecurity
 from kcluster.errors import ApiError, ErrorCode, UsageError
 from kcluster.tools.bench.connection import CLIENT_ID, Address, connected
-from kcluster.wire.frame import request_frame
+from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.records.batches import Record, build_batch
 
 VERSION: Final = 7
 TIMEOUT_MS: Final = 30_000

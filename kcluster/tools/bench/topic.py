@@ -7,8 +7,8 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import Admin, admin_for
-from kcluster.client.connect import Target
-from kcluster.client.driver import LOGGER
+from kcluster.client.runners.driver import LOGGER
+from kcluster.client.transport.connect import Target
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import Operation
 from kcluster.errors import ApiError, ErrorCode, TimedOut, UsageError

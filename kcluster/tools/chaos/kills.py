@@ -25,7 +25,7 @@ from kcluster.errors import TimedOut, UsageError
 from kcluster.observe.failover import Failover
 from kcluster.observe.timeline import Timeline
 from kcluster.supervisor_client.find import connect
-from kcluster.wire import control as c
+from kcluster.wire.bus import control as c
 
 if TYPE_CHECKING:
     from kcluster.tools.chaos.load.load import Load

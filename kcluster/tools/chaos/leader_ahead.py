@@ -25,8 +25,8 @@ from kcluster.core.traces import BecameLeader, IsrExpanded, LogRecovered, Trunca
 from kcluster.errors import Unhealthy
 from kcluster.observe.event_traces import trace_of
 from kcluster.supervisor_client.find import connect
-from kcluster.wire import control as c
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus.events import ClusterEvent
 
 AHEAD_MS: Final = 1_000
 """How long the followers are paused before the kill, unless the session timeout is short."""

@@ -19,7 +19,7 @@ from kcluster.client_core.partition_apis import LIST, LIST_COMMITTED
 from kcluster.tools.copy.partition import PartitionCopy
 from kcluster.tools.copy.reading import Batch, Reader, digest
 from kcluster.tools.copy.resuming import DELETE_IT
-from kcluster.wire.records import HEADER_BYTES, Record
+from kcluster.wire.records.batches import HEADER_BYTES, Record
 
 KEYS_MAX: Final = 500_000
 """The comparison of a partition remembers at most so many keys that may have been deleted."""

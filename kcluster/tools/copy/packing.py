@@ -9,8 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from kcluster.tools.copy.reading import Batch
-from kcluster.wire.compression import Compression
-from kcluster.wire.records import (
+from kcluster.wire.records.batches import (
     COMPRESSION_MASK,
     HEADER,
     LENGTH_OVERHEAD,
@@ -20,6 +19,7 @@ from kcluster.wire.records import (
     crc_of,
     read_header,
 )
+from kcluster.wire.records.compression import Compression
 
 BATCH_BYTES_MAX: Final = 1 << 20
 """The largest batch that the copy builds. The default of `max.message.bytes` is just above it."""

@@ -16,14 +16,14 @@ from kcluster.client_core.partition_apis import FETCH, FETCH_UNCOMMITTED, LIST
 from kcluster.client_core.shared_requests import SharedRequests
 from kcluster.errors import RemoteProtocolError, UsageError
 from kcluster.tools.copy.task import TopicTask
-from kcluster.wire.markers import read_marker
-from kcluster.wire.records import (
+from kcluster.wire.records.batches import (
     DELETE_HORIZON,
     LOG_APPEND_TIME,
     BatchHeader,
     Record,
     read_parts,
 )
+from kcluster.wire.records.markers import read_marker
 
 OUT_OF_RANGE_MAX: Final = 20
 """How often a Fetch is repeated whose offset is out of range only in the view of that Fetch."""

@@ -14,8 +14,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Self
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.connect import Target
-from kcluster.client.driver import LOGGER, STEP_MS_MAX, Driver
+from kcluster.client.runners.driver import LOGGER, STEP_MS_MAX, Driver
+from kcluster.client.transport.connect import Target
 from kcluster.client_core.admin import Operation, Running, Start, Stopped
 from kcluster.client_core.shared_requests import PATIENCE, SharedRequests
 from kcluster.client_core.side_by_side import Semaphore, together
@@ -26,7 +26,7 @@ from kcluster.tools.copy.masks.sampling import sample
 from kcluster.tools.copy.partition import AGAIN, PartitionCopy
 from kcluster.tools.copy.task import Finding, Progress, TopicTask
 from kcluster.tools.copy.translation import translate
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
 
 TURNS: Final = 16
 """So many partitions at a time have records in memory. Each has up to two fetch responses, one

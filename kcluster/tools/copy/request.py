@@ -8,9 +8,9 @@ from dataclasses import KW_ONLY, dataclass, field
 from pathlib import Path
 
 from kcluster.basics import quantities
-from kcluster.client.connect import Target
 from kcluster.client.positions import position
-from kcluster.client.security import ClientSecurity
+from kcluster.client.security.settings import ClientSecurity
+from kcluster.client.transport.connect import Target
 from kcluster.errors import ArgumentError, InvalidInput
 from kcluster.registry.client import RegistryClient, local_registry
 from kcluster.tools.copy.task import Selection

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from kcluster.basics.model import TopicPartition
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ from kcluster.client_core.admin import Operation
 from kcluster.tools.copy.checkpoints import PAIRS_MAX
 from kcluster.tools.copy.partition import PartitionCopy
 from kcluster.tools.copy.reading import Reader, digest
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
 
 
 def translate(copy: PartitionCopy, offset: int) -> Operation[int | None]:

@@ -24,7 +24,7 @@ from kcluster.basics.model import NO_LEADER
 from kcluster.client_core.results import Group
 from kcluster.core import traces
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 
 RawCondition = dict[str, str | int | bool]
 """A condition as it stands in the file."""

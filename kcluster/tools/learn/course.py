@@ -19,7 +19,7 @@ from kcluster.tools.learn.conditions import Did, Ended, Figures, Happening, Prin
 from kcluster.tools.learn.figures import fill_in, fill_in_command
 from kcluster.tools.learn.lesson import CheckedLesson, Lesson, Step
 from kcluster.tools.learn.progress import Progress
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 
 SLOW_NS: Final = 20_000_000_000
 """A step that is not done so long after its commands were started needs advice. A group needs about

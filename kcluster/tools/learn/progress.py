@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 import platformdirs
 
-from kcluster.processes.small_files import replace_file
+from kcluster.processes.datadir.small_files import replace_file
 
 FILE_BYTES_MAX = 1 << 16
 

@@ -12,7 +12,7 @@ from kcluster.observe.redeliveries import returned_lines
 from kcluster.tui.page_sources import JournalSummary
 from kcluster.tui.partitions.why import wrapped
 from kcluster.tui.widgets.lines import Line, clean, labelled
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 
 ENTRIES_MAX = 100
 """The page has at most this many rebalances, the newest ones."""

@@ -26,7 +26,7 @@ from kcluster.tui.widgets.lines import (
 from kcluster.tui.widgets.symbols import Symbols, block
 
 if TYPE_CHECKING:
-    from kcluster.wire.monitoring import ShareRange
+    from kcluster.wire.bus.monitoring import ShareRange
 
 LABEL = 12
 """The width of the labels in the summary."""

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from kcluster.tui.view import View
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import Line, Row, box, clean, cut, cut_partition, left, width_of
-from kcluster.wire.events import NO_BROKER, ClusterEvent
+from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
 
 FOLD_MS = 1_000
 """Events of the same kind within this time share one line, which says how many there are. When a

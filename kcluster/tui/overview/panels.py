@@ -18,7 +18,7 @@ from kcluster.tui.view import View
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import Line, Row, Span, clean, cut, width_of
 from kcluster.tui.widgets.symbols import Symbols
-from kcluster.wire.faults import ActiveFault
+from kcluster.wire.bus.faults import ActiveFault
 
 HEALTH = {
     "ok": ("HEALTHY", "good"),

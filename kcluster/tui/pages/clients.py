@@ -11,7 +11,7 @@ from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import Host
 from kcluster.tui.page_sources import PageConnections
 from kcluster.tui.widgets.lines import Line, Row, clean, left, right, width_of
-from kcluster.wire.monitoring import ClientConnection
+from kcluster.wire.bus.monitoring import ClientConnection
 
 CONNECTIONS, BROKERS = 5, 10
 """The widths of the last two columns. The others are as wide as their texts."""

@@ -8,7 +8,7 @@ from kcluster.tui.keys import FILTER
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.overview.event_panel import line_of
 from kcluster.tui.widgets.lines import Line
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 
 
 class Events(ListPage[ClusterEvent]):

@@ -15,8 +15,8 @@ from kcluster.tui.partitions.why import wrapped
 from kcluster.tui.view import View
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import Line, Row, box, clean
-from kcluster.wire.events import ClusterEvent
-from kcluster.wire.faults import ActiveFault
+from kcluster.wire.bus.events import ClusterEvent
+from kcluster.wire.bus.faults import ActiveFault
 
 DETAILS_FROM = 14
 """Pages of this height have all facts about the outage under the cursor."""

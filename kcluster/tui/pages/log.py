@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from rich.cells import chop_cells
 
-from kcluster.processes.workdir import locate, process_name
+from kcluster.processes.datadir.workdir import locate, process_name
 from kcluster.tui.page import Host
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.widgets import figures

@@ -16,7 +16,7 @@ from kcluster.tui.records.text import BYTES, TEXT
 from kcluster.tui.records.window import CLOSE, LATEST_MS, ROWS_MAX, Read
 from kcluster.tui.widgets.dialog import Prompt
 from kcluster.tui.widgets.lines import Line, Row, clean, width_of
-from kcluster.wire.record_search import Search
+from kcluster.wire.records.search import Search
 
 SEARCH = keys.FILTER._replace(brief="search", text="search all records for some words")
 RESUME = Key("right", "go_on", "→", "go on", "continue a search that was stopped")

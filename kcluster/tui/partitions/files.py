@@ -15,7 +15,7 @@ from kcluster.tui.page_sources import JournalSummary
 from kcluster.tui.partitions.log_history import NOTHING, LogHistory, log_history
 from kcluster.tui.partitions.segment_files import stored, table
 from kcluster.tui.widgets.lines import Line
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 
 NOT_IN_HISTORY: Final = frozenset({"segment", "retention", "share"})
 """Types of events that change nothing in the history. A busy partition has many of them."""

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 from kcluster.core import traces as t
 from kcluster.observe.event_traces import trace_of
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ from kcluster.errors import RemoteProtocolError
 from kcluster.observe.snapshot import ReplicaStatus
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import Line, Row, right
-from kcluster.wire.records import batches
+from kcluster.wire.records.batches import batches
 
 FILES_MAX: Final = 200
 """The table has at most this many segments of a replica, the newest ones."""

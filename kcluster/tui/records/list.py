@@ -25,7 +25,7 @@ from kcluster.tui.records.text import (
 from kcluster.tui.records.window import Extent, Read, extents
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import Line, Row, left, width_of
-from kcluster.wire.record_search import Search
+from kcluster.wire.records.search import Search
 
 WAIT_S: Final = 1.0
 """How long the thread waits at once for something to read."""

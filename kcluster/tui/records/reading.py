@@ -15,9 +15,9 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client_core.admin import Operation
 from kcluster.client_core.batch_reader import Fetched, FetchPosition, PartitionFetch, fetch
 from kcluster.errors import ErrorCode
-from kcluster.wire.markers import decode_marker
-from kcluster.wire.record_search import Search
-from kcluster.wire.records import BatchHeader, Header, Record, read_sized_parts
+from kcluster.wire.records.batches import BatchHeader, Header, Record, read_sized_parts
+from kcluster.wire.records.markers import decode_marker
+from kcluster.wire.records.search import Search
 
 FETCH_MS: Final = 5_000
 

@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.tui.records.reading import ABORTED, MARKER, OPEN, Part, Range, Seen
 from kcluster.tui.topics.figures import leader_of
-from kcluster.wire.markers import decode_marker
+from kcluster.wire.records.markers import decode_marker
 
 ROWS_MAX: Final = 1_000
 CLOSE: Final = 100

@@ -17,8 +17,8 @@ import threading
 from collections.abc import Callable, Iterable
 from typing import Final, NoReturn, Self
 
+from kcluster.basics.signals import ENDING_SIGNALS
 from kcluster.tui.terminal.outbox import Outbox
-from kcluster.world.signals import ENDING_SIGNALS
 
 GRACE_S: Final = 1.4
 RESTORE_S: Final = 0.2

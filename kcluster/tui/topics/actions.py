@@ -29,7 +29,7 @@ from kcluster.tui.client_actions import client_action, command_line
 from kcluster.tui.page import Host
 from kcluster.tui.topics.figures import RETENTION, TopicFigures, leader_of
 from kcluster.tui.widgets.dialog import Field, Form, confirm
-from kcluster.wire.records import Header
+from kcluster.wire.records.batches import Header
 
 WRITE_MS: Final = 15_000
 

@@ -10,12 +10,12 @@ from __future__ import annotations
 from typing import Annotated
 
 from kcluster.wire.apis import ApiMessage
+from kcluster.wire.codec.plan import Struct
+from kcluster.wire.codec.types import Int16, Int32, String, versions
 from kcluster.wire.messages.alter_client_quotas_request import (
     AlterClientQuotasRequest,
     EntityData,
 )
-from kcluster.wire.plan import Struct
-from kcluster.wire.types import Int16, Int32, String, versions
 
 __all__ = ["AlterClientQuotasRequest", "AlterClientQuotasResponse", "EntityData", "EntryData"]
 

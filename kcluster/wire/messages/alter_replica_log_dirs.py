@@ -10,8 +10,8 @@ from __future__ import annotations
 from typing import Annotated
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.plan import Struct
-from kcluster.wire.types import Int16, Int32, String, versions
+from kcluster.wire.codec.plan import Struct
+from kcluster.wire.codec.types import Int16, Int32, String, versions
 
 
 class AlterReplicaLogDirTopic(Struct):

@@ -12,8 +12,8 @@ from __future__ import annotations
 from typing import Annotated
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.plan import Struct
-from kcluster.wire.types import Bytes, Int8, Int16, Int32, String, versions
+from kcluster.wire.codec.plan import Struct
+from kcluster.wire.codec.types import Bytes, Int8, Int16, Int32, String, versions
 
 
 class ScramCredentialDeletion(Struct):

@@ -17,8 +17,8 @@ from __future__ import annotations
 from typing import Annotated
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.plan import Struct
-from kcluster.wire.types import Bool, Int16, Int32, Int64, String, versions
+from kcluster.wire.codec.plan import Struct
+from kcluster.wire.codec.types import Bool, Int16, Int32, Int64, String, versions
 
 
 class ApiVersionsRequest(ApiMessage):

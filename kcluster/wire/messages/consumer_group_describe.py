@@ -14,8 +14,8 @@ from typing import Annotated
 import msgspec
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.plan import Struct
-from kcluster.wire.types import ZERO_UUID, Bool, Int8, Int16, Int32, String, Uuid, versions
+from kcluster.wire.codec.plan import Struct
+from kcluster.wire.codec.types import ZERO_UUID, Bool, Int8, Int16, Int32, String, Uuid, versions
 
 
 class ConsumerGroupDescribeRequest(ApiMessage):

@@ -27,8 +27,8 @@ from typing import Annotated
 import msgspec
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.plan import Struct
-from kcluster.wire.types import (
+from kcluster.wire.codec.plan import Struct
+from kcluster.wire.codec.types import (
     ZERO_UUID,
     Int8,
     Int16,

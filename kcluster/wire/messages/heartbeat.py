@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import Annotated
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.types import Int16, Int32, String, versions
+from kcluster.wire.codec.types import Int16, Int32, String, versions
 
 
 class HeartbeatRequest(ApiMessage):

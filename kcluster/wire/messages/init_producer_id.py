@@ -14,7 +14,7 @@ from __future__ import annotations
 from typing import Annotated, ClassVar
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.types import Bool, Int16, Int32, Int64, String, versions
+from kcluster.wire.codec.types import Bool, Int16, Int32, Int64, String, versions
 
 
 class InitProducerIdRequest(ApiMessage):

@@ -24,8 +24,17 @@ from typing import Annotated
 import msgspec
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.plan import Struct
-from kcluster.wire.types import ZERO_UUID, Int16, Int32, Int64, Records, String, Uuid, versions
+from kcluster.wire.codec.plan import Struct
+from kcluster.wire.codec.types import (
+    ZERO_UUID,
+    Int16,
+    Int32,
+    Int64,
+    Records,
+    String,
+    Uuid,
+    versions,
+)
 
 
 class PartitionProduceData(Struct):

@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import Annotated
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.types import Bytes, Int16, Int64, String, versions
+from kcluster.wire.codec.types import Bytes, Int16, Int64, String, versions
 
 
 class SaslAuthenticateRequest(ApiMessage):

@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import Annotated
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.types import Int16, String, versions
+from kcluster.wire.codec.types import Int16, String, versions
 
 
 class SaslHandshakeRequest(ApiMessage):

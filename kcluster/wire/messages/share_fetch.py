@@ -17,13 +17,8 @@ from typing import Annotated
 import msgspec
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.messages.share_acknowledge import (
-    AcknowledgementBatch,
-    LeaderIdAndEpoch,
-    NodeEndpoint,
-)
-from kcluster.wire.plan import Struct
-from kcluster.wire.types import (
+from kcluster.wire.codec.plan import Struct
+from kcluster.wire.codec.types import (
     ZERO_UUID,
     Bool,
     Int8,
@@ -34,6 +29,11 @@ from kcluster.wire.types import (
     String,
     Uuid,
     versions,
+)
+from kcluster.wire.messages.share_acknowledge import (
+    AcknowledgementBatch,
+    LeaderIdAndEpoch,
+    NodeEndpoint,
 )
 
 

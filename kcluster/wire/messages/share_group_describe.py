@@ -12,15 +12,9 @@ from typing import Annotated
 import msgspec
 
 from kcluster.wire.apis import ApiMessage
+from kcluster.wire.codec.plan import Struct
+from kcluster.wire.codec.types import Bool, Int16, Int32, String, versions
 from kcluster.wire.messages.consumer_group_describe import Assignment
-from kcluster.wire.plan import Struct
-from kcluster.wire.types import (
-    Bool,
-    Int16,
-    Int32,
-    String,
-    versions,
-)
 
 
 class ShareGroupDescribeRequest(ApiMessage):

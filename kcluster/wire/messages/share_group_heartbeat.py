@@ -12,13 +12,8 @@ from __future__ import annotations
 from typing import Annotated
 
 from kcluster.wire.apis import ApiMessage
+from kcluster.wire.codec.types import Int16, Int32, String, versions
 from kcluster.wire.messages.consumer_group_heartbeat import Assignment
-from kcluster.wire.types import (
-    Int16,
-    Int32,
-    String,
-    versions,
-)
 
 
 class ShareGroupHeartbeatRequest(ApiMessage):

@@ -12,8 +12,8 @@ from typing import Annotated
 import msgspec
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.plan import Struct
-from kcluster.wire.types import Bool, Int16, Int32, Int64, String, UInt16, versions
+from kcluster.wire.codec.plan import Struct
+from kcluster.wire.codec.types import Bool, Int16, Int32, Int64, String, UInt16, versions
 
 
 class StreamsGroupDescribeRequest(ApiMessage):

@@ -10,8 +10,8 @@ from kcluster.basics.model import OFFSETS_TOPIC, TopicId, TopicPartition
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
 from kcluster.wire.apis import APIS
+from kcluster.wire.codec.message import Message
 from kcluster.wire.consumer_protocol import Subscription, encode_subscription
-from kcluster.wire.message import Message
 from kcluster.wire.messages.delete_groups import DeleteGroupsRequest
 from kcluster.wire.messages.describe_groups import DescribeGroupsRequest
 from kcluster.wire.messages.heartbeat import HeartbeatRequest

@@ -31,18 +31,18 @@ from kcluster.core.turn import (
     run_turn,
 )
 from kcluster.sim.disk import SimDisk
-from kcluster.wire import bus
 from kcluster.wire.apis import APIS
-from kcluster.wire.frame import parse_response_header, request_frame
-from kcluster.wire.message import Message, decode
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.frame import parse_response_header, request_frame
+from kcluster.wire.codec.message import Message, decode
 from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic
 from kcluster.wire.messages.produce import (
     PartitionProduceData,
     ProduceRequest,
     TopicProduceData,
 )
-from kcluster.wire.records import Record, build_batch, read_records
-from kcluster.wire.records import batches as batches_in
+from kcluster.wire.records.batches import Record, build_batch, read_records
+from kcluster.wire.records.batches import batches as batches_in
 from kcluster.wire.security import Security
 
 NO_SECURITY = Security()

@@ -9,7 +9,7 @@ import pytest
 from kcluster.basics.limits import LIMITS
 from kcluster.core.broker import admission
 from kcluster.core.turn import Request, StoodStill
-from kcluster.wire.frame import request_frame
+from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.fetch import FetchRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 from tests.core.broker.stage import Member, Stage, batch, fetch, fetched, produce

@@ -9,9 +9,9 @@ import pytest
 
 from kcluster.core.turn import Received, Request
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
-from kcluster.wire.frame import request_frame
-from kcluster.wire.message import decode
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.frame import request_frame
+from kcluster.wire.codec.message import decode
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kcluster.wire.messages.describe_configs import (
     DescribeConfigsRequest,

@@ -9,8 +9,8 @@ import pytest
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core.broker.bus_requests import RESPONSE_MS
 from kcluster.core.turn import StoodStill
-from kcluster.wire import bus
-from kcluster.wire.message import Message
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from kcluster.wire.messages.fetch import FetchResponse
 from tests.core.broker.stage import Stage, fetch

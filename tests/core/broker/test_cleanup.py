@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.wire.cleanup import CleanedLog, CleanedUp, CleanUp, Kept
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.bus.cleanup import CleanedLog, CleanedUp, CleanUp, Kept
+from kcluster.wire.records.batches import Record, build_batch
 
 from .stage import Stage, produce
 from .test_compaction import asked, end, work, write

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kcluster.basics.model import SUPERVISOR
 from kcluster.core.metadata.records import ClockAdvanced
-from kcluster.wire.clock_moves import ClockMoved, MoveClock
+from kcluster.wire.bus.clock_moves import ClockMoved, MoveClock
 
 from .stage import Stage
 from .test_delete_records import filled

@@ -13,9 +13,9 @@ from kcluster.core.log.compaction.job import JOB_FILE
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import Received, Request, Synced
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
-from kcluster.wire.frame import request_frame
-from kcluster.wire.records import Record, batches, build_batch
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.frame import request_frame
+from kcluster.wire.records.batches import Record, batches, build_batch
 from tests.core.broker.stage import TOPIC_ID, Member, Stage, fetch, fetched, produce, produced
 from tests.core.broker.test_delete_records import trim
 

@@ -7,8 +7,9 @@ import pytest
 from kcluster.core.broker import status
 from kcluster.core.broker.connection import NAME_CHARACTERS
 from kcluster.core.turn import Origin, Request
-from kcluster.wire import bus, monitoring
-from kcluster.wire.frame import request_frame
+from kcluster.wire.bus import monitoring
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.api_versions import ApiVersionsRequest
 from kcluster.wire.messages.metadata import MetadataRequest
 from tests.core.broker.stage import Member, Stage

@@ -9,7 +9,7 @@ from kcluster.core.coordinators.placement import partition_of
 from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
 from tests.core.broker.groups_stage import OFFSETS, OFFSETS_ID, Groups
 from tests.core.broker.stage import Stage
 

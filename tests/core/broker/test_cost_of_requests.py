@@ -17,8 +17,8 @@ import pytest
 
 from kcluster.core.broker.upkeep import PROBE_INTERVAL_MS
 from kcluster.core.turn import Received, Request, run_turn
-from kcluster.wire import bus
-from kcluster.wire.frame import request_frame
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.frame import request_frame
 from tests.core.broker.stage import Member, Stage, fetch, produce
 
 pytestmark = pytest.mark.skipif(

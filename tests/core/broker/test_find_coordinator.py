@@ -8,8 +8,8 @@ from kcluster.basics.model import COORDINATOR, OFFSETS_TOPIC, TRANSACTIONS_TOPIC
 from kcluster.config import BROKER_SETTINGS, TOPIC_SETTINGS
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
-from kcluster.wire.message import decode, encode
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.message import decode, encode
 from kcluster.wire.messages.create_topics import (
     CreatableTopicResult,
     CreateTopicsRequest,

@@ -10,7 +10,7 @@ import pytest
 from kcluster.config import RACK_AWARE_SELECTOR
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages.fetch import FetchRequest
 from tests.core.broker.stage import Stage, fetch, fetched, produce, values_of
 

@@ -11,8 +11,8 @@ from kcluster.basics.model import COORDINATOR
 from kcluster.core.broker import forwards
 from kcluster.core.broker.forwards import OVERDUE_MS
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
-from kcluster.wire.message import Message, encode
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.message import Message, encode
 from kcluster.wire.messages.create_topics import (
     CreatableTopic,
     CreatableTopicResult,

@@ -7,13 +7,13 @@ from kcluster.core.coordinators.shard import LOAD_WAIT_MS, Phase
 from kcluster.core.metadata import records as r
 from kcluster.core.traces import GroupsLoaded, Warned
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
-from kcluster.wire.group_records import OffsetCommitKey, encode_key
+from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages.describe_groups import DescribeGroupsRequest
 from kcluster.wire.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from kcluster.wire.messages.list_groups import ListGroupsRequest
 from kcluster.wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.records.batches import Record, build_batch
+from kcluster.wire.records.group_records import OffsetCommitKey, encode_key
 from tests.core.broker.groups_stage import (
     OFFSETS,
     OFFSETS_ID,
@@ -280,7 +280,7 @@ def test_a_batch_that_cannot_be_decoded_stops_neither_broker_nor_log() -> None:
     groups = Groups(3)
     batch = build_batch([Record(b"value", b"key")])
     # The header says gzip, but the records are not compressed.
-    from kcluster.wire.records import crc_of
+    from kcluster.wire.records.batches import crc_of
 
     batch[22] |= 1
     batch[17:21] = crc_of(batch, 0, len(batch)).to_bytes(4, "big")

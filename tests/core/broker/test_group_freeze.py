@@ -8,7 +8,7 @@ from kcluster.basics.model import COORDINATOR
 from kcluster.core.coordinators.groups.sessions import GRACE_MS, NOT_SERVING_MS
 from kcluster.core.turn import StoodStill
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages.heartbeat import HeartbeatRequest
 from kcluster.wire.messages.sync_group import SyncGroupRequestAssignment
 from tests.core.broker.groups_stage import Groups, join, member, sync

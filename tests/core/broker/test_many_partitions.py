@@ -8,7 +8,7 @@ from kcluster.core.broker.roles import PARTITIONS_PER_TURN
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import Received, Synced
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages.produce import (
     PartitionProduceData,
     ProduceRequest,

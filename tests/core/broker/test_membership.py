@@ -9,7 +9,8 @@ from kcluster.core.metadata import records as r
 from kcluster.core.turn import StoodStill
 from kcluster.errors import ErrorCode
 from kcluster.sim.disk import SimDisk
-from kcluster.wire import bus, monitoring
+from kcluster.wire.bus import monitoring
+from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages.init_producer_id import InitProducerIdRequest
 from tests.core.broker.stage import TOPIC_ID, TP, Member, Stage, produce, produced
 

@@ -8,7 +8,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.core.broker.upkeep import RetentionDue
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages.list_offsets import (
     ListOffsetsPartition,
     ListOffsetsRequest,
@@ -20,7 +20,7 @@ from kcluster.wire.messages.offset_for_leader_epoch import (
     OffsetForLeaderTopic,
 )
 from kcluster.wire.messages.produce import ProduceRequest
-from kcluster.wire.records import TRANSACTIONAL
+from kcluster.wire.records.batches import TRANSACTIONAL
 from tests.core.broker.stage import (
     TOPIC_ID,
     TP,
@@ -117,7 +117,7 @@ def test_all_batches_of_a_turn_travel_in_one_push_and_one_acknowledgement() -> N
     member = stage[1]
     stage[2].holds_syncs = True
     from kcluster.core.turn import Request
-    from kcluster.wire.frame import request_frame
+    from kcluster.wire.codec.frame import request_frame
 
     events = []
     for n in range(5):

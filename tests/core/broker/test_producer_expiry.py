@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from kcluster.basics.model import SUPERVISOR
 from kcluster.core.metadata.records import ClockAdvanced
-from kcluster.wire.clock_moves import MoveClock
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.bus.clock_moves import MoveClock
+from kcluster.wire.records.batches import Record, build_batch
 
 from .stage import Stage, produce, produced
 

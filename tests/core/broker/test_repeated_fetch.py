@@ -10,9 +10,9 @@ import pytest
 from kcluster.core.broker import repeated_fetch
 from kcluster.core.turn import Request
 from kcluster.errors import ErrorCode
-from kcluster.wire.frame import request_frame
+from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.fetch import FetchRequest
-from kcluster.wire.records import TRANSACTIONAL
+from kcluster.wire.records.batches import TRANSACTIONAL
 from tests.core.broker.short_ways import check_agreement
 from tests.core.broker.stage import Stage, batch, fetch, produce
 from tests.core.broker.test_transactions import marker

@@ -9,7 +9,7 @@ import pytest
 
 from kcluster.core.broker import repeated_produce
 from kcluster.core.turn import Request
-from kcluster.wire.frame import request_frame
+from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.produce import ProduceRequest
 from tests.core.broker.short_ways import check_agreement
 from tests.core.broker.stage import TOPIC_ID, Stage, batch, produce

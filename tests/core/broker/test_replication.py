@@ -11,14 +11,14 @@ from kcluster.core.metadata import records as r
 from kcluster.core.replication.follower_state import Phase
 from kcluster.core.turn import Received, Request, Sync, Synced
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
-from kcluster.wire.frame import request_frame
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.list_offsets import (
     ListOffsetsPartition,
     ListOffsetsRequest,
     ListOffsetsTopic,
 )
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.records.batches import Record, build_batch
 from tests.core.broker.stage import TOPIC_ID, Member, Stage, fetch, fetched, produce, produced
 
 

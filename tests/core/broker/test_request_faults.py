@@ -8,11 +8,11 @@ import pytest
 
 from kcluster.basics.model import SUPERVISOR
 from kcluster.errors import ErrorCode
-from kcluster.wire.faults import FaultStruck, SetFaults
+from kcluster.wire.bus.faults import FaultStruck, SetFaults
+from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.messages.create_topics import CreatableTopic, CreateTopicsRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 from kcluster.wire.messages.produce import TopicProduceData
-from kcluster.wire.request_fault import RequestFault
 from tests.core.broker.stage import Member, Stage, batch, fetch, produce
 
 PRODUCE, FETCH = 0, 1

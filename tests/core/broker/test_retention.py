@@ -10,7 +10,7 @@ from kcluster.core import traces
 from kcluster.core.metadata.image import TOPIC_RESOURCE
 from kcluster.core.metadata.records import ConfigChanged
 from kcluster.core.turn import DiskOperation, Sync
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.records.batches import Record, build_batch
 
 from .stage import TP, Member, Stage, produce
 from .test_delete_records import filled, trim, trimmed

@@ -19,7 +19,7 @@ from kcluster.core.traces import (
     TransactionTimedOut,
 )
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages.describe_transactions import DescribeTransactionsRequest
 from kcluster.wire.messages.list_transactions import ListTransactionsRequest
 from tests.core.broker.groups_stage import versions

@@ -12,9 +12,8 @@ from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import StoodStill
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
-from kcluster.wire.group_records import OffsetCommitKey, encode_key
-from kcluster.wire.message import encode
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.message import encode
 from kcluster.wire.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from kcluster.wire.messages.create_topics import CreatableTopicResult, CreateTopicsResponse
 from kcluster.wire.messages.txn_offset_commit import (
@@ -22,7 +21,8 @@ from kcluster.wire.messages.txn_offset_commit import (
     TxnOffsetCommitRequestPartition,
     TxnOffsetCommitRequestTopic,
 )
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.records.batches import Record, build_batch
+from kcluster.wire.records.group_records import OffsetCommitKey, encode_key
 from tests.core.broker.groups_stage import OFFSETS, OFFSETS_ID, commit, fetch, versions
 from tests.core.broker.transactions_stage import ID, Transactions, end, initialize
 

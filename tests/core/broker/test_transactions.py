@@ -19,7 +19,7 @@ from kcluster.wire.messages.write_txn_markers import (
     WritableTxnMarkerTopic,
     WriteTxnMarkersRequest,
 )
-from kcluster.wire.records import TRANSACTIONAL
+from kcluster.wire.records.batches import TRANSACTIONAL
 from tests.core.broker.stage import (
     Member,
     Stage,

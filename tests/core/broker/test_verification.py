@@ -15,12 +15,12 @@ from kcluster.core.broker.bus_requests import RESPONSE_MS
 from kcluster.core.coordinators.transactions.transaction import Producer, State
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
-from kcluster.wire.message import Message
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.end_txn import EndTxnResponse
 from kcluster.wire.messages.init_producer_id import InitProducerIdResponse
 from kcluster.wire.messages.produce import ProduceRequest
-from kcluster.wire.records import TRANSACTIONAL
+from kcluster.wire.records.batches import TRANSACTIONAL
 from tests.core.broker.stage import TOPIC_ID, TP, batch, is_response, produce, produced
 from tests.core.broker.transactions_stage import (
     ID,

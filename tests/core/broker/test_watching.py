@@ -5,8 +5,9 @@ from __future__ import annotations
 from kcluster.core.broker.connections import BUS_CLIENT_MS
 from kcluster.core.metadata import records as r
 from kcluster.core.watchers import WATCHERS_MAX
-from kcluster.wire import bus, monitoring
-from kcluster.wire.frame import request_frame
+from kcluster.wire.bus import monitoring
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.api_versions import ApiVersionsRequest
 from tests.core.broker.stage import TOPIC_ID, TP, Member, Stage, batch, fetch, produce
 

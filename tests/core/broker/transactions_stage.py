@@ -9,8 +9,8 @@ from typing import Any
 from kcluster.basics.model import COORDINATOR, TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.core.metadata import records as r
-from kcluster.wire import bus
-from kcluster.wire.message import Message
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.add_partitions_to_txn import (
     AddPartitionsToTxnRequest,
     AddPartitionsToTxnTopic,

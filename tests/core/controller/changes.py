@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcluster.wire.message import Message
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import alter_client_quotas_request as acq
 from kcluster.wire.messages import alter_configs as ac
 from kcluster.wire.messages import alter_partition_reassignments as apr

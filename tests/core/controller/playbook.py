@@ -25,7 +25,7 @@ from kcluster.core.turn import (
     run_turn,
 )
 from kcluster.sim.disk import SimDisk
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 
 
 class Playbook:

@@ -10,8 +10,8 @@ from kcluster.basics.model import SUPERVISOR
 from kcluster.core.controller.outbox import FORWARD_WAIT_MS
 from kcluster.core.metadata import features
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
-from kcluster.wire.message import encode
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.message import encode
 from kcluster.wire.messages import describe_quorum as dq
 from kcluster.wire.messages import elect_leaders as el
 from kcluster.wire.messages import unregister_broker as ub

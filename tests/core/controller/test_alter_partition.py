@@ -3,7 +3,7 @@
 import pytest
 
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 
 from .playbook import Playbook, only
 

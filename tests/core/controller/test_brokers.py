@@ -2,7 +2,8 @@
 
 from kcluster.basics.limits import LIMITS
 from kcluster.core.metadata import records as r
-from kcluster.wire import bus, monitoring
+from kcluster.wire.bus import monitoring
+from kcluster.wire.bus import servers as bus
 
 from .playbook import Playbook, messages, only
 

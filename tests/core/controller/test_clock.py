@@ -6,7 +6,7 @@ from kcluster.basics.model import SUPERVISOR
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.traces import ClockAdvanced
-from kcluster.wire.clock_moves import ClockMoved, MoveClock
+from kcluster.wire.bus.clock_moves import ClockMoved, MoveClock
 
 from .playbook import Playbook, messages
 

@@ -146,8 +146,8 @@ def test_unclean_election_switched_on_elects_at_once(p: Playbook) -> None:
     entry = ("unclean.leader.election.enable", SET, "true")
     configs = [iac.AlterableConfig(name=entry[0], config_operation=entry[1], value=entry[2])]
     resource = iac.AlterConfigsResource(resource_type=2, resource_name="t", configs=configs)
-    from kcluster.wire import bus
-    from kcluster.wire.message import encode
+    from kcluster.wire.bus import servers as bus
+    from kcluster.wire.codec.message import encode
 
     request = iac.IncrementalAlterConfigsRequest(resources=[resource])
     p.receive(2, bus.Forward(1, 44, 1, None, 1000), payload=[encode(request, 1)])

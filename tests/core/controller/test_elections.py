@@ -5,7 +5,7 @@ import pytest
 from kcluster.basics.model import OFFSETS_TOPIC, SUPERVISOR
 from kcluster.core.traces import Elected, Warned
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 
 from .playbook import Playbook, messages, only
 

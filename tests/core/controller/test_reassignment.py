@@ -11,8 +11,8 @@ from kcluster.core.controller.reassignment import Assignment
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.traces import ReassignmentCancelled, ReassignmentCompleted, ReassignmentStarted
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
-from kcluster.wire.message import encode
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.message import encode
 from kcluster.wire.messages import alter_partition_reassignments as apr
 
 from .playbook import Playbook, only

@@ -9,9 +9,9 @@ import pytest
 
 from kcluster.core.metadata.answers import RESPONSES_KEPT
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
 from kcluster.wire.apis import APIS
-from kcluster.wire.message import Message, decode, encode
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.message import Message, decode, encode
 from kcluster.wire.messages import create_topics as ct
 from kcluster.wire.messages import delete_topics as dt
 

@@ -8,7 +8,8 @@ from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import StoodStill
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus, monitoring
+from kcluster.wire.bus import monitoring
+from kcluster.wire.bus import servers as bus
 
 from .playbook import Playbook, messages, only
 

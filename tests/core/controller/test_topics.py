@@ -11,9 +11,9 @@ from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.core.metadata.records import GroupPlacement
 from kcluster.core.traces import PartitionsAdded
 from kcluster.errors import ErrorCode, UsageError
-from kcluster.wire import bus
 from kcluster.wire.apis import APIS
-from kcluster.wire.message import decode, encode
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.message import decode, encode
 from kcluster.wire.messages import create_partitions as cp
 from kcluster.wire.messages import create_topics as ct
 from kcluster.wire.messages import delete_topics as dt

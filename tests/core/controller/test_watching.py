@@ -5,7 +5,7 @@ from __future__ import annotations
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Send
-from kcluster.wire import monitoring
+from kcluster.wire.bus import monitoring
 from tests.core.controller.playbook import Playbook
 
 WATCHER = -3

@@ -10,7 +10,13 @@ from kcluster.core.coordinators.shard import Done
 from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.records import BatchBuilder, BatchHeader, Record, read_header, read_records
+from kcluster.wire.records.batches import (
+    BatchBuilder,
+    BatchHeader,
+    Record,
+    read_header,
+    read_records,
+)
 
 
 class FakeShardLog:

@@ -7,8 +7,8 @@ from random import Random
 import pytest
 
 from kcluster.core.log.partition_log import PartitionLog
-from kcluster.wire.latest_records import LatestRecords
-from kcluster.wire.records import TRANSACTIONAL, Record, build_batch
+from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch
+from kcluster.wire.records.latest_records import LatestRecords
 from tests.core.log.bench import WALL_MS, Bench
 from tests.core.log.compacting import compact, compacted_config
 from tests.core.log.transacting import end

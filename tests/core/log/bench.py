@@ -10,7 +10,7 @@ from kcluster.core.log.partition_log import Appended, PartitionLog, Restart
 from kcluster.core.log.retention import delete_files
 from kcluster.core.turn import Append, DiskOperation, Sync, Synced, Turn
 from kcluster.sim.disk import SimDisk
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.records.batches import Record, build_batch
 
 TP = TopicPartition("orders", 0)
 DIRECTORY = "orders-0"

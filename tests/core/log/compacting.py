@@ -12,8 +12,8 @@ from kcluster.core.log.compaction.job import CompactionResult, Job
 from kcluster.core.log.compaction.swap import Stage, Swap
 from kcluster.core.turn import DiskOperation
 from kcluster.sim.disk import SimDisk
-from kcluster.wire.compression import Compression
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.records.batches import Record, build_batch
+from kcluster.wire.records.compression import Compression
 from tests.core.log.bench import WALL_MS, Bench
 
 Content = dict[bytes, bytes | None]

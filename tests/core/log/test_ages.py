@@ -15,7 +15,7 @@ from kcluster.core.log import ages
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.partition_log import PartitionLog
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.records.batches import Record, build_batch
 from tests.core.log.bench import Bench, batch
 from tests.core.log.compacting import compact, compacted_config, content
 

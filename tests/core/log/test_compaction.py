@@ -14,9 +14,7 @@ from kcluster.core.log.partition_log import Restart
 from kcluster.core.log.producer_replay import rebuild_producers
 from kcluster.core.log.producers import Producers
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode, InvalidRecords
-from kcluster.wire.compression import Compression
-from kcluster.wire.record_walk import start_empty_at, starts_empty_before
-from kcluster.wire.records import (
+from kcluster.wire.records.batches import (
     CONTROL,
     DELETE_HORIZON,
     HEADER,
@@ -26,6 +24,8 @@ from kcluster.wire.records import (
     check_crc,
     read_records,
 )
+from kcluster.wire.records.compression import Compression
+from kcluster.wire.records.walk import start_empty_at, starts_empty_before
 from tests.core.log.bench import DIRECTORY, WALL_MS, Bench
 from tests.core.log.compacting import (
     Writer,
@@ -291,7 +291,7 @@ def test_control_batches_and_unreadable_ones_stay_and_keyless_records_are_remove
 
 
 def _crc(data: bytearray) -> bytes:
-    from kcluster.wire.records import crc_of
+    from kcluster.wire.records.batches import crc_of
 
     return crc_of(data, 0, len(data)).to_bytes(4, "big")
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.wire.compression import Compression
-from kcluster.wire.piecewise import WHOLE_BYTES
-from kcluster.wire.records import Record, build_batch
+from kcluster.wire.records.batches import Record, build_batch
+from kcluster.wire.records.compression import Compression
+from kcluster.wire.records.piecewise import WHOLE_BYTES
 from tests.core.log.bench import WALL_MS, Bench
 from tests.core.log.compacting import compact, compacted_config, records_in
 

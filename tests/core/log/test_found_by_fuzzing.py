@@ -15,8 +15,8 @@ from kcluster.core.log.partition_log import PartitionLog, Restart
 from kcluster.core.log.segment import LOG, file_name
 from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError, RemoteProtocolError
-from kcluster.wire.record_walk import Walk
-from kcluster.wire.records import HEADER, LENGTH_OVERHEAD, read_records
+from kcluster.wire.records.batches import HEADER, LENGTH_OVERHEAD, read_records
+from kcluster.wire.records.walk import Walk
 from tests.core.log.bench import DIRECTORY, TP, WALL_MS, Bench, batch
 from tests.fuzz.seeds import far_in_the_future
 

@@ -4,7 +4,7 @@ from random import Random
 
 from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import Restart
-from kcluster.wire.records import batches
+from kcluster.wire.records.batches import batches
 
 from .bench import Bench, batch
 

@@ -13,8 +13,8 @@ import pytest
 from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import Restart
 from kcluster.core.log.producers import Producers
-from kcluster.wire.compression import Compression
-from kcluster.wire.records import Record, batches, build_batch
+from kcluster.wire.records.batches import Record, batches, build_batch
+from kcluster.wire.records.compression import Compression
 from tests.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
 from tests.core.log.compacting import Writer, compact, compacted_config, records_in
 from tests.core.log.transacting import end, transactional

@@ -16,7 +16,7 @@ from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import Restart
 from kcluster.core.log.producer_replay import rebuild_producers
 from kcluster.core.turn import Append
-from kcluster.wire.records import HEADER, batches, patch, read_records
+from kcluster.wire.records.batches import HEADER, batches, patch, read_records
 from tests.core.log.bench import WALL_MS, Bench, batch
 from tests.core.log.test_index_model import EXAMPLES
 

@@ -14,7 +14,7 @@ from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import Restart
 from kcluster.core.turn import Append, Sync, Synced
 from kcluster.sim.disk import Syncing
-from kcluster.wire.records import batches
+from kcluster.wire.records.batches import batches
 from tests.seeds import quick_first
 
 from .bench import Bench, batch

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from kcluster.core.log.producers import Producers
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
-from kcluster.wire.batch_header import Header
-from kcluster.wire.markers import Marker
+from kcluster.wire.records.batch_header import Header
+from kcluster.wire.records.markers import Marker
 
 LAST = 2**31 - 1
 

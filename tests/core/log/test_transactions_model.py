@@ -11,7 +11,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from kcluster.core.log.partition_log import Restart
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.records import TRANSACTIONAL, Record, build_batch
+from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch
 from tests.core.log.bench import WALL_MS, Bench
 from tests.core.log.compacting import compact, compacted_config
 from tests.core.log.test_index_model import EXAMPLES

@@ -12,7 +12,7 @@ from kcluster.core.log.partition_log import Restart
 from kcluster.core.log.producers import Producers
 from kcluster.core.log.transaction_index import AbortedTransaction, TransactionIndex
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
-from kcluster.wire.records import Record, batches, build_batch
+from kcluster.wire.records.batches import Record, batches, build_batch
 from tests.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
 from tests.core.log.compacting import compact, compacted_config
 from tests.core.log.transacting import end, read_committed, transactional

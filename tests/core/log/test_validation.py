@@ -9,9 +9,16 @@ import pytest
 
 from kcluster.config import LogConfig
 from kcluster.errors import ApiError, ErrorCode, InvalidRecords
-from kcluster.wire import record_skim
-from kcluster.wire.compression import Compression
-from kcluster.wire.records import HEADER, Record, build_batch, crc_of, read_header, read_records
+from kcluster.wire.records import skim
+from kcluster.wire.records.batches import (
+    HEADER,
+    Record,
+    build_batch,
+    crc_of,
+    read_header,
+    read_records,
+)
+from kcluster.wire.records.compression import Compression
 from tests.core.log.bench import WALL_MS, Bench, batch
 
 FIELDS = (
@@ -188,8 +195,8 @@ def test_a_batch_that_is_too_large_to_be_checked_is_accepted(
     codec: Compression, claimed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A lookup by timestamp returns the beginning of such a batch, so that no record is missed."""
-    limits = type(record_skim.LIMITS)(unpacked_batch_bytes=300_000)
-    monkeypatch.setattr(record_skim, "LIMITS", limits)
+    limits = type(skim.LIMITS)(unpacked_batch_bytes=300_000)
+    monkeypatch.setattr(skim, "LIMITS", limits)
     bench = Bench(LogConfig(is_compacted=True))
     bench.produce(build_batch([Record(b"v", b"k", timestamp=WALL_MS - 9)] * 3))
     records = [Record(bytes(90_000), b"k", timestamp=WALL_MS + n) for n in range(9)]

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from kcluster.core.log.partition_log import Appended, PartitionLog
-from kcluster.wire.markers import Marker, build_marker, read_marker
-from kcluster.wire.records import TRANSACTIONAL, Record, batches, build_batch, read_records
+from kcluster.wire.records.batches import TRANSACTIONAL, Record, batches, build_batch, read_records
+from kcluster.wire.records.markers import Marker, build_marker, read_marker
 from tests.core.log.bench import WALL_MS, Bench
 
 

@@ -18,7 +18,7 @@ from kcluster.core.metadata.snapshot import decode_snapshot, encode_snapshot
 from kcluster.core.turn import Append, DiskOperation, Replace, Sync, Synced, Truncate, Turn
 from kcluster.errors import CorruptLogError, DiskError
 from kcluster.sim.disk import SimDisk
-from kcluster.wire.records import HEADER_BYTES, Record, build_batch, crc_of
+from kcluster.wire.records.batches import HEADER_BYTES, Record, build_batch, crc_of
 
 
 class Rig:

@@ -6,7 +6,7 @@ from kcluster.config import LogConfig
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.replication.leader import LeaderState
 from kcluster.core.replication.progress import FollowerProgress
-from kcluster.wire.bus import IsrOutcome
+from kcluster.wire.bus.servers import IsrOutcome
 from tests.core.log.bench import Bench
 
 LAG_MS = 10_000

@@ -10,7 +10,7 @@ from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.replication.throttle import BURST_MS, Bucket, Throttles
 from kcluster.errors import ApiError
-from kcluster.wire import bus
+from kcluster.wire.bus import servers as bus
 from tests.core.broker.stage import Stage, batch, produce
 
 LEADER, FOLLOWER = "leader.replication.throttled", "follower.replication.throttled"

@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from kcluster.client import Admin
-from kcluster.client.connect import parse_bootstrap
+from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.client_core.exchange import METADATA_VERSION
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic

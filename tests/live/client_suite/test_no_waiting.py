@@ -15,7 +15,7 @@ from kcluster.client import (
     Producer,
     ShareConsumer,
 )
-from kcluster.client.in_threads import BlockingRunner
+from kcluster.client.runners.threads import BlockingRunner
 from tests.live.client_suite.conftest import Way, wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]

@@ -9,7 +9,7 @@ import pytest
 from kcluster.tui.app import Top
 from kcluster.tui.pages.clients import Clients
 from kcluster.tui.widgets.lines import plain
-from kcluster.wire.monitoring import ClientConnection
+from kcluster.wire.bus.monitoring import ClientConnection
 from tests.tui import examples
 from tests.tui.picturing import text_of
 

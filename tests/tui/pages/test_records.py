@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.fetch import FetchableTopicResponse, FetchResponse, PartitionData
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
 from tests.client_core.cluster_of_lists import old_message
 from tests.registry import served
 from tests.tui.examples import NOON_MS

@@ -8,7 +8,7 @@ from unittest import mock
 
 import pytest
 
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
 from tests.registry import served
 from tests.tui.examples import NOON_MS
 from tests.tui.pages.conftest import Screen

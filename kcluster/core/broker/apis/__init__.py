@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
-    from kcluster.wire.message import Message
+    from kcluster.wire.codec.message import Message
 
 Handler = Callable[["BrokerContext", "Call", Any, "Turn"], "Message | None"]
 

@@ -19,7 +19,7 @@ from kcluster.wire.messages.alter_share_group_offsets import (
     AlterShareGroupOffsetsResponsePartition,
     AlterShareGroupOffsetsResponseTopic,
 )
-from kcluster.wire.share_state_records import NO_START
+from kcluster.wire.records.share_state_records import NO_START
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call

@@ -18,6 +18,7 @@ from kcluster.core.broker import leadership
 from kcluster.core.broker.apis.list_offsets import LATEST
 from kcluster.core.broker.combined_answer import CombinedResponse
 from kcluster.errors import ErrorCode
+from kcluster.wire.bus.share_commands import Describe, Result, ShareKey
 from kcluster.wire.messages.describe_share_group_offsets import (
     DescribeShareGroupOffsetsRequest,
     DescribeShareGroupOffsetsRequestGroup,
@@ -32,7 +33,6 @@ from kcluster.wire.messages.list_offsets import (
     ListOffsetsResponse,
     ListOffsetsTopic,
 )
-from kcluster.wire.share_commands import Describe, Result, ShareKey
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call

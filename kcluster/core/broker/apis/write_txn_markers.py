@@ -22,7 +22,6 @@ from kcluster.core.broker.delayed_answers import DelayedResults
 from kcluster.core.coordinators.shard import Phase
 from kcluster.core.log import ages
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.markers import Marker, build_marker
 from kcluster.wire.messages.write_txn_markers import (
     WritableTxnMarker,
     WritableTxnMarkerPartitionResult,
@@ -31,6 +30,7 @@ from kcluster.wire.messages.write_txn_markers import (
     WriteTxnMarkersRequest,
     WriteTxnMarkersResponse,
 )
+from kcluster.wire.records.markers import Marker, build_marker
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call

@@ -39,13 +39,13 @@ from kcluster.core.metadata.quotas import (
     levels,
 )
 from kcluster.wire.apis import FETCH, PRODUCE, SHARE_FETCH
-from kcluster.wire.message import Message, encode_parts, size_of
+from kcluster.wire.codec.message import Message, encode_parts, size_of
 from kcluster.wire.messages.fetch import FetchResponse
 from kcluster.wire.security import ANONYMOUS
 
 if TYPE_CHECKING:
     from kcluster.core.turn import Part
-    from kcluster.wire.frame import RequestHeader
+    from kcluster.wire.codec.frame import RequestHeader
 
 PERCENT_PER_NS: Final = 100 / 1e9
 

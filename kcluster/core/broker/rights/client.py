@@ -10,8 +10,8 @@ from kcluster.core.broker.rights.needs import Need
 from kcluster.core.metadata.acls import Authorizer, Client
 from kcluster.core.metadata.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from kcluster.wire.acl import CLUSTER_NAME, OPERATIONS, Operation, Resource
-from kcluster.wire.error_answers import name_of
-from kcluster.wire.message import Message, Struct
+from kcluster.wire.codec.message import Message, Struct
+from kcluster.wire.error_responses import name_of
 
 if TYPE_CHECKING:
     from kcluster.core.broker.known import BrokerState

@@ -31,7 +31,9 @@ from kcluster.core.metadata.acls import Authorizer, Client
 from kcluster.core.refusals import Refusals
 from kcluster.errors import ErrorCode
 from kcluster.wire.acl import CLUSTER_NAME, Operation, Resource
-from kcluster.wire.error_answers import (
+from kcluster.wire.codec.message import Message, Struct, encode
+from kcluster.wire.codec.plan import Field, fields_of
+from kcluster.wire.error_responses import (
     arrange,
     join,
     name_of,
@@ -41,7 +43,6 @@ from kcluster.wire.error_answers import (
     split,
     things_in,
 )
-from kcluster.wire.message import Message, Struct, encode
 from kcluster.wire.messages.create_topics import CreatableTopicResult, CreateTopicsResponse
 from kcluster.wire.messages.describe_topic_partitions import (
     DescribeTopicPartitionsRequest,
@@ -49,7 +50,6 @@ from kcluster.wire.messages.describe_topic_partitions import (
     TopicRequest,
 )
 from kcluster.wire.messages.produce import ProduceRequest
-from kcluster.wire.plan import Field, fields_of
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection

@@ -19,7 +19,7 @@ from kcluster.core.broker.shares.selection import Wanted
 from kcluster.core.coordinators.groups.consumer.member import Part
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, CorruptLogError
-from kcluster.wire.batch_header import size_of
+from kcluster.wire.records.batch_header import size_of
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection

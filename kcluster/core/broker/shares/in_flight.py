@@ -19,7 +19,7 @@ import msgspec
 
 from kcluster.core.purgatory import Waiter
 from kcluster.core.traces import Returned
-from kcluster.wire.share_state_records import DeliveryState, StateBatch
+from kcluster.wire.records.share_state_records import DeliveryState, StateBatch
 
 if TYPE_CHECKING:
     from kcluster.core.turn import Turn

@@ -45,10 +45,10 @@ from kcluster.core.frequency import EventRateLimit
 from kcluster.core.log import ages
 from kcluster.core.traces import Returned
 from kcluster.errors import ApiError, ErrorCode
+from kcluster.wire.bus.share_commands import Command, Read, Result, ShareKey, Write
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.messages.share_fetch import AcquiredRecords
-from kcluster.wire.share_commands import Command, Read, Result, ShareKey, Write
-from kcluster.wire.share_state_records import NO_START, DeliveryState, ShareSnapshotValue
+from kcluster.wire.records.share_state_records import NO_START, DeliveryState, ShareSnapshotValue
 
 if TYPE_CHECKING:
     from kcluster.core.broker.shares.state_topic import StateTopic

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
-from kcluster.wire.batch_header import Field, Header, last_offset_of, size_of
-from kcluster.wire.records import CONTROL, TRANSACTIONAL
+from kcluster.wire.records.batch_header import Field, Header, last_offset_of, size_of
+from kcluster.wire.records.batches import CONTROL, TRANSACTIONAL
 
 if TYPE_CHECKING:
     from kcluster.core.broker.shares.in_flight import Free

@@ -20,7 +20,7 @@ from kcluster.core.metadata.image import GROUP_RESOURCE, ClusterImage
 from kcluster.core.purgatory import Deadlines, Later
 from kcluster.core.traces import Returned
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.share_commands import Command, Result, ShareKey
+from kcluster.wire.bus.share_commands import Command, Result, ShareKey
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.unsettled import PendingWork
     from kcluster.core.replication.replica import Replica
     from kcluster.core.turn import Turn
-    from kcluster.wire.monitoring import SharePartitionState
+    from kcluster.wire.bus.monitoring import SharePartitionState
 
 MEMBER_ID_MAX: Final = 36
 """The length of a UUID as text. Kafka refuses longer ids too."""

@@ -20,8 +20,9 @@ from kcluster.core.broker.coordinator_topic import CoordinatorTopic
 from kcluster.core.coordinators.share_state import ShareStateShard
 from kcluster.core.purgatory import Deadlines, Later
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus, share_commands
-from kcluster.wire.share_commands import Command, Initialize, Result, ShareKey
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus import share_commands
+from kcluster.wire.bus.share_commands import Command, Initialize, Result, ShareKey
 
 if TYPE_CHECKING:
     from kcluster.core.broker.bus_requests import BusRequests

@@ -6,12 +6,12 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from kcluster.core.broker.shares.in_flight import InFlight, Range
-from kcluster.wire.monitoring import SharePartitionState, ShareRange
+from kcluster.wire.bus.monitoring import SharePartitionState, ShareRange
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.share.settings import ShareSettings
     from kcluster.core.turn import Turn
-    from kcluster.wire.share_commands import ShareKey
+    from kcluster.wire.bus.share_commands import ShareKey
 
 RANGES_MAX: Final = 20_000
 """When a response has so many ranges, each further partition gets only `FIRST_RANGES`."""

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.wire.apis import APIS
-from kcluster.wire.message import Message, decode, encode
+from kcluster.wire.codec.message import Message, decode, encode
 
 if TYPE_CHECKING:
     from kcluster.core.controller.topics import DecisionContext

@@ -8,8 +8,9 @@ from kcluster.core.coordinators.groups.consumer import records as consumer_recor
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
 from kcluster.core.coordinators.groups.group import ClassicMember, Group, GroupState
 from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
-from kcluster.wire import consumer_group_records as consumer
-from kcluster.wire.group_records import (
+from kcluster.wire.records import consumer_group_records as consumer
+from kcluster.wire.records.batches import Record
+from kcluster.wire.records.group_records import (
     SHARE_TYPES,
     GroupMetadataKey,
     GroupMetadataValue,
@@ -21,7 +22,6 @@ from kcluster.wire.group_records import (
     encode_key,
     encode_value,
 )
-from kcluster.wire.records import Record
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.table import GroupTable

@@ -26,7 +26,7 @@ from kcluster.core.coordinators.groups.table import AnyGroup, GroupTable
 from kcluster.core.coordinators.shard import Done, Phase
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.group_records import encoded
+from kcluster.wire.records.group_records import encoded
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.transactions.transaction import Producer

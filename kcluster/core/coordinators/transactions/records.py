@@ -5,8 +5,8 @@ from __future__ import annotations
 from kcluster.basics.model import TopicPartition, by_topic
 from kcluster.core.coordinators.transactions.transaction import Producer, State, Transaction
 from kcluster.errors import CorruptLogError
-from kcluster.wire.records import Record
-from kcluster.wire.transaction_records import (
+from kcluster.wire.records.batches import Record
+from kcluster.wire.records.transaction_records import (
     PartitionsSchema,
     TransactionLogValue,
     decode_value,

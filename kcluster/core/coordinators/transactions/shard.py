@@ -35,7 +35,7 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.purgatory import Deadlines, Later
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.transaction_records import decode_key
+from kcluster.wire.records.transaction_records import decode_key
 
 COMMIT_TIMEOUT_MS: Final = 5_000
 """How long a response waits until its record is committed."""

@@ -16,8 +16,8 @@ from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable
 
-from kcluster.wire.batch_header import Field, Header
-from kcluster.wire.records import CONTROL, TRANSACTIONAL
+from kcluster.wire.records.batch_header import Field, Header
+from kcluster.wire.records.batches import CONTROL, TRANSACTIONAL
 
 Aborted = tuple[int, int, int]
 """(producer id, first offset, offset of the marker)"""

@@ -63,15 +63,15 @@ from kcluster.core.log.segment import (
 )
 from kcluster.core.turn import Append, Buffer, DiskOperation, Files, Replace, Sync, Turn
 from kcluster.errors import CorruptLogError, RemoteProtocolError
-from kcluster.wire.batch_header import Field, Header, last_offset_of, size_of
-from kcluster.wire.record_walk import Walk, Walked, empty_batch, with_records
-from kcluster.wire.records import (
+from kcluster.wire.records.batch_header import Field, Header, last_offset_of, size_of
+from kcluster.wire.records.batches import (
     CONTROL,
     DELETE_HORIZON,
     HEADER,
     HEADER_BYTES,
     TRANSACTIONAL,
 )
+from kcluster.wire.records.walk import Walk, Walked, empty_batch, with_records
 
 ENTRY_BYTES: Final = 150
 """Memory for one key beside its own bytes: a dict entry and two objects."""

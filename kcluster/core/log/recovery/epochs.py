@@ -13,7 +13,7 @@ from kcluster.core.log.restart import Restart
 from kcluster.core.log.segment import Segment
 from kcluster.core.turn import DiskOperation, Replace
 from kcluster.errors import CorruptLogError
-from kcluster.wire.batch_header import Field
+from kcluster.wire.records.batch_header import Field
 
 if TYPE_CHECKING:
     from kcluster.core.log.log_state import LogState

@@ -7,7 +7,7 @@ from kcluster.core.log.scan import checked_batches
 from kcluster.core.log.segment import DELETED, INDEX, LOG, TIME_INDEX, TXN_INDEX, file_name
 from kcluster.core.turn import Delete, DiskOperation, Files, Rename, Volume
 from kcluster.errors import CorruptLogError
-from kcluster.wire.batch_header import last_offset_of
+from kcluster.wire.records.batch_header import last_offset_of
 
 LEFTOVERS = (DELETED, ".tmp", CLEANED, SWAP)
 OFFSET_DIGITS = 20

@@ -12,7 +12,7 @@ from kcluster.core.log.recovery.epochs import RecoveredEpochs, wrong_epoch
 from kcluster.core.log.scan import checked_batches
 from kcluster.core.log.segment import Segment
 from kcluster.errors import CorruptLogError
-from kcluster.wire.batch_header import Field, last_offset_of, size_of
+from kcluster.wire.records.batch_header import Field, last_offset_of, size_of
 
 
 def trust(segment: Segment, epochs: RecoveredEpochs, repairs: list[str]) -> CorruptLogError | None:

@@ -13,7 +13,7 @@ from kcluster.core.traces import ClockAdvanced
 from kcluster.observe import event_traces as e
 from kcluster.observe.causes import sort_by_time
 from kcluster.observe.process_history import Clock, ProcessHistories
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 
 FAULTS_MAX: Final = 2_000
 """Maximum number of faults in a report. If there were more, those that followed each other closely

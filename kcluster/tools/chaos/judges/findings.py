@@ -30,7 +30,7 @@ from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership
 from kcluster.observe.process_history import UNKNOWN, Clock
 from kcluster.tools.chaos.judges.faults import Fault
 from kcluster.tools.chaos.judges.verdict import Run, Verdict
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 
 FINDINGS_MAX: Final = 100
 """Maximum number of findings in a report: those with the most records."""

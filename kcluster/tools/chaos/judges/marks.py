@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from kcluster.tools.chaos.judges.findings import Finding
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 
 SLOTS: Final = 300
 """The time of a load is divided into so many parts. What is of one type and in one part becomes a

@@ -35,7 +35,7 @@ from kcluster.tools.chaos.load.workload import (
     stream_of,
     token_of,
 )
-from kcluster.wire.records import read_records
+from kcluster.wire.records.batches import read_records
 
 LOST: Final = 1
 DUPLICATED: Final = 2

@@ -28,8 +28,8 @@ from kcluster.core.log.scan import checked_batches
 from kcluster.core.turn import Volume
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.tools.chaos.load.topic import AGAIN_S
-from kcluster.wire.batch_header import Field, last_offset_of, size_of
-from kcluster.wire.records import Buffer
+from kcluster.wire.records.batch_header import Field, last_offset_of, size_of
+from kcluster.wire.records.batches import Buffer
 
 FETCH_MS: Final = 10_000
 BEHIND_S: Final = 15.0

@@ -22,10 +22,10 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.check.groups import GroupHistory
 from kcluster.client.admin import Admin, admin_for
-from kcluster.client.connect import Target
+from kcluster.client.transport.connect import Target
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.errors import UsageError
-from kcluster.processes.waiting import wall_ms
+from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.tools.chaos.judges.load import FinishedLoad, PartitionEnd, judge_load
 from kcluster.tools.chaos.judges.transactions import History
 from kcluster.tools.chaos.load.client_thread import ClientThread

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from kcluster.client.connect import Target
+    from kcluster.client.transport.connect import Target
 
 
 @dataclass(frozen=True, slots=True)

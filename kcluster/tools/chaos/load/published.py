@@ -18,7 +18,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.processes.small_files import replace_file
+from kcluster.processes.datadir.small_files import replace_file
 from kcluster.supervisor_client.find import locate
 from kcluster.world.process_table import is_alive
 

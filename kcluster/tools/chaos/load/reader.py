@@ -14,8 +14,8 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.check.groups import GroupHistory
-from kcluster.client.connect import Target
 from kcluster.client.consumer import Consumer
+from kcluster.client.transport.connect import Target
 from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, From, Place
 from kcluster.client_core.group_consumer import Assigned
 from kcluster.tools.chaos.load.client_thread import ClientThread

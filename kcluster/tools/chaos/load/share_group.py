@@ -9,7 +9,7 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import Admin, admin_for
-from kcluster.client.connect import Target
+from kcluster.client.transport.connect import Target
 from kcluster.client_core import share_operations
 from kcluster.errors import ApiError, ErrorCode, UsageError
 from kcluster.tools.chaos.load.deliveries import Deliveries

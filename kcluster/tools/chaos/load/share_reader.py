@@ -11,9 +11,9 @@ import threading
 import time
 
 from kcluster.client import AcknowledgeType
-from kcluster.client.connect import Target
 from kcluster.client.consumer_session import new_member_id
-from kcluster.client.driver import Driver
+from kcluster.client.runners.driver import Driver
+from kcluster.client.transport.connect import Target
 from kcluster.client_core.share_consumer import ShareConsumerCore
 from kcluster.client_core.share_fetch_observer import Acquisition, ObservedExchange, OnResponse
 from kcluster.client_core.share_records import Outcome

@@ -18,8 +18,8 @@ from typing import Final
 
 import zmq
 
-from kcluster.client.connect import Target
 from kcluster.client.producer import Producer
+from kcluster.client.transport.connect import Target
 from kcluster.client_core.producer import Delivered, Failed, ProducerSettings
 from kcluster.errors import ErrorCode, KclusterError
 from kcluster.tools.chaos.load.client_thread import ClientThread

@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from kcluster.errors import NotFound, UsageError
-from kcluster.processes.small_files import replace_file
+from kcluster.processes.datadir.small_files import replace_file
 from kcluster.supervisor_client.find import data_home, has_cluster, locate
 from kcluster.tools.chaos.reports.report import Report
 

@@ -23,7 +23,7 @@ from kcluster.cluster.of_run import ClusterOfRun, Run
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.observe.files.verify import verify
 from kcluster.observe.files.verify_target import target_of
-from kcluster.processes.waiting import wall_ms
+from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.processes.worker import Interrupts
 from kcluster.supervisor_client.find import recorded_cluster
 from kcluster.tools.chaos.load.load import Load, LoadPlan

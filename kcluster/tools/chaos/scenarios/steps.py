@@ -14,14 +14,14 @@ from kcluster.basics.interpreter import command, environment
 from kcluster.errors import UsageError
 from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.snapshot import ClusterSnapshot
-from kcluster.processes.journal import last_events
-from kcluster.processes.waiting import wall_ms
-from kcluster.processes.workdir import locate
+from kcluster.processes.datadir.journal import last_events
+from kcluster.processes.datadir.workdir import locate
+from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect
 from kcluster.tools.chaos.judges.faults import effect_ms
 from kcluster.tools.chaos.scenarios.scenario import Scenario, Step, chosen_ms, fill_in, is_reached
-from kcluster.wire.events import ClusterEvent
+from kcluster.wire.bus.events import ClusterEvent
 
 POLL_S: Final = 0.1
 """How often states are compared with the conditions of steps."""

@@ -27,7 +27,7 @@ from kcluster.tools.copy.masks.pseudonyms import Pseudonyms, read_secret
 from kcluster.tools.copy.masks.records import RecordMasker, searches_in
 from kcluster.tools.copy.masks.rules import FieldPath, MaskRule, path_text, plain, read_rules
 from kcluster.tools.copy.masks.versions import Version
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
 
 PATHS_MAX: Final = 5_000
 PATH_LENGTH_MAX: Final = 500

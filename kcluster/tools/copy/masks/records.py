@@ -23,7 +23,7 @@ from kcluster.tools.copy.masks.fields import FieldMasker, Unmaskable
 from kcluster.tools.copy.masks.pseudonyms import Pseudonyms
 from kcluster.tools.copy.masks.rules import INTEGER, FieldPath, MaskRule
 from kcluster.tools.copy.masks.search import Search, Way, into_field, is_nested
-from kcluster.wire.records import Header, Record
+from kcluster.wire.records.batches import Header, Record
 
 
 def searches_in(part: str, rules: Sequence[MaskRule]) -> list[Search]:

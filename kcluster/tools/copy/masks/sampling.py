@@ -14,7 +14,7 @@ from kcluster.client_core.shared_requests import SharedRequests
 from kcluster.client_core.side_by_side import Semaphore, together
 from kcluster.tools.copy.reading import Reader
 from kcluster.tools.copy.task import TopicTask
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
 
 RECORDS_MAX: Final = 2_000
 PARTITIONS_MAX: Final = 10

@@ -16,8 +16,8 @@ from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import ON_THE_BUS, Turn
 from kcluster.sim.disk import SimDisk
-from kcluster.wire.frame import RequestHeader
-from kcluster.wire.message import decode, encode
+from kcluster.wire.codec.frame import RequestHeader
+from kcluster.wire.codec.message import decode, encode
 
 ORDERS = b"orders-id-000000"
 EMPTY = b"clicks-id-000000"

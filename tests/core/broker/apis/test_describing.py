@@ -12,7 +12,7 @@ from kcluster.core.broker.apis import (
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
 from kcluster.wire.apis import APIS
-from kcluster.wire.message import decode, encode
+from kcluster.wire.codec.message import decode, encode
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kcluster.wire.messages.describe_cluster import DescribeClusterRequest
 from kcluster.wire.messages.describe_configs import (

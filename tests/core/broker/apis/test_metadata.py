@@ -9,7 +9,7 @@ from kcluster.core.broker.other_brokers import ELECTION_MS
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import Turn
 from kcluster.errors import ErrorCode
-from kcluster.wire.message import decode, encode
+from kcluster.wire.codec.message import decode, encode
 from kcluster.wire.messages.create_topics import (
     CreatableTopicResult,
     CreateTopicsRequest,

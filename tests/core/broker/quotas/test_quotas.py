@@ -19,7 +19,7 @@ from kcluster.core.metadata.quotas import (
     Entity,
     entity_of,
 )
-from kcluster.wire import monitoring
+from kcluster.wire.bus import monitoring
 from kcluster.wire.messages import describe_client_quotas as dq
 from kcluster.wire.messages.metadata import MetadataRequest
 from tests.core.broker.stage import Member, Stage, fetch, fetched, produce, produced

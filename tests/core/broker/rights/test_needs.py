@@ -8,7 +8,7 @@ from kcluster.core.broker.rights.needs import NEEDS, Need
 from kcluster.wire.acl import OPERATIONS
 from kcluster.wire.api_gaps import GAPS
 from kcluster.wire.apis import APIS, Api
-from kcluster.wire.plan import Struct, fields_of
+from kcluster.wire.codec.plan import Struct, fields_of
 
 
 def test_every_api_declares_its_rights() -> None:

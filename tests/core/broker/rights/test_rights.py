@@ -16,7 +16,6 @@ from kcluster.core.metadata import records as r
 from kcluster.core.metadata.acls import Acls, Authorizer, Client
 from kcluster.core.traces import Denied
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
 from kcluster.wire.acl import (
     CLUSTER_NAME,
     OPERATIONS,
@@ -27,7 +26,9 @@ from kcluster.wire.acl import (
     Resource,
 )
 from kcluster.wire.apis import APIS, Api
-from kcluster.wire.message import Message, decode, encode
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus.request_fault import RequestFault
+from kcluster.wire.codec.message import Message, decode, encode
 from kcluster.wire.messages import metadata as md
 from kcluster.wire.messages.add_partitions_to_txn import (
     AddPartitionsToTxnRequest,
@@ -43,8 +44,7 @@ from kcluster.wire.messages.describe_topic_partitions import DescribeTopicPartit
 from kcluster.wire.messages.fetch import FetchRequest, FetchResponse
 from kcluster.wire.messages.init_producer_id import InitProducerIdRequest
 from kcluster.wire.messages.produce import ProduceRequest
-from kcluster.wire.records import TRANSACTIONAL
-from kcluster.wire.request_fault import RequestFault
+from kcluster.wire.records.batches import TRANSACTIONAL
 from kcluster.wire.security import Security
 from tests.core.broker.groups_stage import Groups
 from tests.core.broker.stage import (

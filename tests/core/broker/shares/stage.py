@@ -8,10 +8,10 @@ from kcluster.basics.model import SHARE_STATE_TOPIC, TopicId
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import GROUP_RESOURCE
 from kcluster.errors import ErrorCode
+from kcluster.wire.bus.share_commands import ShareKey
 from kcluster.wire.messages import share_acknowledge as ack
 from kcluster.wire.messages import share_fetch
 from kcluster.wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
-from kcluster.wire.share_commands import ShareKey
 from tests.core.broker.groups_stage import Groups
 from tests.core.broker.stage import NO_SECURITY, TOPIC_ID, produce
 

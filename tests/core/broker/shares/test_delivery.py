@@ -10,16 +10,16 @@ from kcluster.core.metadata import records as r
 from kcluster.core.traces import RecordsReturned, Returned
 from kcluster.core.turn import StoodStill
 from kcluster.errors import ErrorCode
-from kcluster.wire import monitoring
 from kcluster.wire.acl import Acl, Operation, Pattern, Permission, Resource
-from kcluster.wire.markers import Marker, build_marker
+from kcluster.wire.bus import monitoring
 from kcluster.wire.messages.delete_records import (
     DeleteRecordsPartition,
     DeleteRecordsRequest,
     DeleteRecordsTopic,
 )
 from kcluster.wire.messages.share_fetch import ForgottenTopic
-from kcluster.wire.records import TRANSACTIONAL
+from kcluster.wire.records.batches import TRANSACTIONAL
+from kcluster.wire.records.markers import Marker, build_marker
 from kcluster.wire.security import Security
 from tests.core.broker.shares.stage import (
     ACCEPT,

@@ -5,10 +5,10 @@ from __future__ import annotations
 from kcluster.core.broker.bus_requests import RESPONSE_MS
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
-from kcluster.wire import bus
 from kcluster.wire.apis import SHARE_FETCH
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.messages.share_fetch import FetchPartition, FetchTopic
-from kcluster.wire.request_fault import RequestFault
 from tests.core.broker.groups_stage import OFFSETS_ID
 from tests.core.broker.shares.stage import (
     ACCEPT,

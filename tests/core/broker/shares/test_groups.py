@@ -15,13 +15,13 @@ from kcluster.core.coordinators.groups.share.assignor import assign
 from kcluster.core.metadata import records as r
 from kcluster.core.traces import MemberChange, ShareGroupChanged
 from kcluster.errors import ErrorCode
+from kcluster.wire.bus.share_commands import ShareKey
 from kcluster.wire.messages import alter_share_group_offsets as alter
 from kcluster.wire.messages import delete_share_group_offsets as delete
 from kcluster.wire.messages import describe_share_group_offsets as describe
 from kcluster.wire.messages.delete_groups import DeleteGroupsRequest
 from kcluster.wire.messages.list_groups import ListGroupsRequest
 from kcluster.wire.messages.share_group_describe import ShareGroupDescribeRequest
-from kcluster.wire.share_commands import ShareKey
 from tests.core.broker.groups_stage import commit, errors_of, join
 from tests.core.broker.shares.stage import ACCEPT, ORDERS, STATE_ID, Queue, acquired, beat
 from tests.core.broker.test_consumer_group_apis import beat as consumer_beat

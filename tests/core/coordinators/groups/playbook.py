@@ -27,7 +27,6 @@ from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.consumer_protocol import Subscription, encode_assignment, encode_subscription
-from kcluster.wire.markers import Marker, build_marker
 from kcluster.wire.messages.join_group import (
     JoinGroupRequest,
     JoinGroupRequestProtocol,
@@ -38,6 +37,7 @@ from kcluster.wire.messages.sync_group import (
     SyncGroupRequestAssignment,
     SyncGroupResponse,
 )
+from kcluster.wire.records.markers import Marker, build_marker
 from tests.core.coordinators.fake_log import FakeShardLog
 
 WALL_MS = 1_700_000_000_000

@@ -22,7 +22,7 @@ from kcluster.core.coordinators.groups.offsets import TopicAndPartition
 from kcluster.core.coordinators.shard import Phase
 from kcluster.errors import ErrorCode
 from kcluster.wire.consumer_protocol import decode_assignment
-from kcluster.wire.group_records import (
+from kcluster.wire.records.group_records import (
     GroupMetadataKey,
     GroupMetadataValue,
     OffsetCommitKey,
@@ -30,7 +30,7 @@ from kcluster.wire.group_records import (
     decode_key,
     decode_value,
 )
-from kcluster.wire.markers import decode_marker
+from kcluster.wire.records.markers import decode_marker
 from tests.core.coordinators.groups.playbook import (
     DAY_MS,
     Beat,

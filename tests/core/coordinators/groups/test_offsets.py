@@ -7,8 +7,8 @@ import pytest
 from kcluster.core.coordinators.groups.offsets import Committed, Offsets, deletion
 from kcluster.core.coordinators.groups.shard import EXPIRED_PER_TURN
 from kcluster.core.traces import OffsetsExpired
-from kcluster.wire.group_records import GroupMetadataKey, OffsetCommitKey, encode_key
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
+from kcluster.wire.records.group_records import GroupMetadataKey, OffsetCommitKey, encode_key
 from tests.core.coordinators.fake_log import FakeShardLog
 from tests.core.coordinators.groups.playbook import (
     DAY_MS,

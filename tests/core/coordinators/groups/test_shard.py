@@ -15,7 +15,9 @@ from kcluster.core.coordinators.shard import Phase
 from kcluster.core.traces import Warned
 from kcluster.core.turn import Turn
 from kcluster.errors import ErrorCode
-from kcluster.wire.group_records import (
+from kcluster.wire.codec.message import encode
+from kcluster.wire.records.batches import Record
+from kcluster.wire.records.group_records import (
     GroupMetadataKey,
     GroupMetadataValue,
     MemberMetadata,
@@ -24,8 +26,6 @@ from kcluster.wire.group_records import (
     encode_key,
     encode_value,
 )
-from kcluster.wire.message import encode
-from kcluster.wire.records import Record
 from tests.core.coordinators.fake_log import FakeShardLog
 from tests.core.coordinators.groups.playbook import (
     PLACE,

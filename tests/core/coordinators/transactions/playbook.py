@@ -22,8 +22,8 @@ from kcluster.wire.messages.write_txn_markers import (
     WriteTxnMarkersRequest,
     WriteTxnMarkersResponse,
 )
-from kcluster.wire.records import Record
-from kcluster.wire.transaction_records import decode_key
+from kcluster.wire.records.batches import Record
+from kcluster.wire.records.transaction_records import decode_key
 from tests.core.coordinators.fake_log import FakeShardLog
 
 ID = "pay"

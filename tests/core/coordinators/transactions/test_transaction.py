@@ -11,7 +11,7 @@ from kcluster.core.coordinators.transactions import records
 from kcluster.core.coordinators.transactions.shard import TransactionSettings
 from kcluster.core.coordinators.transactions.transaction import Producer, State
 from kcluster.errors import CorruptLogError, ErrorCode
-from kcluster.wire.transaction_records import TransactionLogValue, encode_value
+from kcluster.wire.records.transaction_records import TransactionLogValue, encode_value
 from tests.core.coordinators.transactions.playbook import (
     A0,
     A1,

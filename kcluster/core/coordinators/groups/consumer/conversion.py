@@ -47,7 +47,7 @@ from kcluster.wire.consumer_protocol import (
     encode_assignment,
     user_data_of,
 )
-from kcluster.wire.group_records import encoded
+from kcluster.wire.records.group_records import encoded
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.table import GroupTable

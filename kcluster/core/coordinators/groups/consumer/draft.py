@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, Facts
 from kcluster.core.coordinators.groups.consumer.records import Entry, replay
-from kcluster.wire.group_records import encoded
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
+from kcluster.wire.records.group_records import encoded
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.table import GroupTable

@@ -20,7 +20,7 @@ from kcluster.core.coordinators.groups.consumer.member import (
     MemberState,
     Part,
 )
-from kcluster.wire import consumer_group_records as wire
+from kcluster.wire.records import consumer_group_records as wire
 
 Entry = tuple[wire.Key, wire.Value | None]
 

@@ -15,8 +15,8 @@ from kcluster.basics.model import TopicId
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroupState
 from kcluster.core.coordinators.groups.consumer.member import Part
 from kcluster.core.coordinators.groups.consumer.records import by_topic
-from kcluster.wire import share_group_records as wire
-from kcluster.wire.consumer_group_records import TopicPartition
+from kcluster.wire.records import share_group_records as wire
+from kcluster.wire.records.consumer_group_records import TopicPartition
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.shard import CommitTimeout

@@ -21,8 +21,8 @@ from kcluster.core.coordinators.groups.share.group import ShareGroup, States
 from kcluster.core.coordinators.shard import CommitTimeout, Done
 from kcluster.core.purgatory import Later
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.share_commands import Command, Delete, Initialize, Result, ShareKey
-from kcluster.wire.share_state_records import NO_START
+from kcluster.wire.bus.share_commands import Command, Delete, Initialize, Result, ShareKey
+from kcluster.wire.records.share_state_records import NO_START
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.share.table import ShareTable

@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING, Protocol, cast
 from kcluster.basics.limits import LIMITS
 from kcluster.core.coordinators.groups.share.group import Entry, ShareGroup
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire import group_records, share_group_records
+from kcluster.wire.records import group_records, share_group_records
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.share.settings import ShareSettings
     from kcluster.core.coordinators.shard import Shard
     from kcluster.core.metadata.image import ClusterImage
     from kcluster.core.turn import Turn
-    from kcluster.wire.share_commands import Command, Result
+    from kcluster.wire.bus.share_commands import Command, Result
 
 
 class Broker(Protocol):

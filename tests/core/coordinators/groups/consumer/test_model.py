@@ -17,7 +17,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.shard import Phase
 from kcluster.wire.consumer_protocol import Subscription, decode_assignment, encode_subscription
-from kcluster.wire.records import Record
+from kcluster.wire.records.batches import Record
 from tests.core.coordinators.fake_log import FakeShardLog
 from tests.core.coordinators.groups.consumer.playbook import Beaten, ConsumerStory, Heart, Topics
 from tests.core.coordinators.groups.playbook import (

@@ -1,0 +1,186 @@
+"""Runs a state machine of `client_core` in an event loop of asyncio.
+
+The event loop drives it whenever a socket is readable or a deadline has come, also while the
+program awaits something else. Then it wakes the methods that wait.
+
+An exception that `interrupts.py` holds is raised by the coroutine that was running. If that has not
+done so, or none was running, the event loop raises it between two of its callbacks.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TypeVar
+
+from kcluster.basics import clock
+from kcluster.basics.forks import not_here
+from kcluster.client.runners import interrupts
+from kcluster.client.runners.driver import Transport
+from kcluster.client.runners.interrupts import HELD, raise_held, shielded, wrap_handlers
+from kcluster.client.runners.runner import CALLBACKS, Runner, Waiting
+from kcluster.client.transport.connect import refused
+from kcluster.client.transport.tcp import TcpTransport
+from kcluster.errors import AuthenticationFailed
+
+T = TypeVar("T")
+
+
+class AsyncRunner(Runner):
+    """The base class of clients whose methods are coroutines. A client belongs to the event loop in
+    which it is created."""
+
+    def _connect(self) -> Transport:
+        """Begin to connect; `_connected` waits for the result."""
+        return self._target.begin()
+
+    def _open(self, transport: Transport) -> None:
+        super()._open(transport)
+        self._loop = asyncio.get_running_loop()
+        self._waiters: set[asyncio.Future[None]] = set()
+        self._timer: asyncio.TimerHandle | None = None
+        self._failure: BaseException | None = None
+        self._refusal: AuthenticationFailed | None = None
+        """Why a broker has refused this client, until a method has raised it."""
+        self._is_step_due = False
+        self._descriptor = transport.fileno()
+        self._loop.add_reader(self._descriptor, self._step)
+
+    @shielded
+    async def _connected(self) -> None:
+        """Return when a broker has accepted a connection. When none does, this closes the client
+        and raises UsageError."""
+        try:
+            while isinstance(self._transport, TcpTransport) and not self._transport.is_connected:
+                await self._wait(1000)
+        except BaseException:
+            self._close()
+            raise
+
+    @shielded
+    async def _run(self, waiting: Waiting[T]) -> T:
+        wrap_handlers()
+        try:
+            while True:
+                timeout_ms = next(waiting)
+                if timeout_ms == CALLBACKS:
+                    self._call_back()
+                else:
+                    await self._wait(timeout_ms)
+        except StopIteration as end:
+            found: T = end.value
+            return found
+        finally:
+            waiting.close()
+
+    async def _wait(self, timeout_ms: float) -> None:
+        if self._is_copy:
+            raise not_here(self)
+        has_changed = self._advance()
+        if HELD:
+            raise_held()
+        if self._failure is not None:
+            raise self._failure
+        if self._refusal is not None:
+            refusal, self._refusal = self._refusal, None
+            raise refusal
+        if has_changed or timeout_ms <= 0:
+            # This may be what the caller waits for, so let it check.
+            await asyncio.sleep(0)
+            return
+        waiter: asyncio.Future[None] = self._loop.create_future()
+        self._waiters.add(waiter)
+        timer = self._loop.call_later(timeout_ms / 1000, _wake, waiter)
+        try:
+            await waiter
+        finally:
+            timer.cancel()
+            self._waiters.discard(waiter)
+
+    def _send_soon(self) -> None:
+        """Send what the core wants to send, in the next iteration of the event loop."""
+        if not self._is_step_due:
+            self._is_step_due = True
+            self._loop.call_soon(self._step)
+
+    def _wake(self) -> None:
+        with contextlib.suppress(RuntimeError):  # The event loop is closed.
+            self._loop.call_soon_threadsafe(raise_held)
+
+    @shielded
+    def _step(self) -> None:
+        self._advance()
+
+    def _advance(self) -> bool:
+        """Send and receive what is possible without waiting. Returns whether anything was sent or
+        received; all waiting methods are then woken."""
+        self._is_step_due = False
+        if self._failure is not None:
+            return False
+        has_changed = False
+        transport = self._transport
+        is_connecting = isinstance(transport, TcpTransport) and not transport.is_connected
+        try:
+            while self._driver.step(0):
+                has_changed = True
+            if is_connecting and isinstance(transport, TcpTransport):
+                has_changed |= transport.is_connected
+                if transport.is_refused:
+                    raise refused(transport)
+        except Exception as failure:  # `_wait` raises it in the methods that wait
+            if isinstance(failure, AuthenticationFailed) and not is_connecting:
+                # The client goes on: other brokers may accept it, or this one after a change.
+                self._refusal = failure
+            else:
+                self._failure = failure
+                self._loop.remove_reader(self._descriptor)
+            has_changed = True
+        self._arm()
+        if has_changed:
+            for waiter in self._waiters:
+                _wake(waiter)
+        self._after_step()
+        return has_changed
+
+    def _after_step(self) -> None:
+        """A hook for subclasses, called after each step."""
+
+    def _arm(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        if self._failure is not None:
+            return
+        due_ms = self._driver.next_deadline_ms()
+        due_s = self._transport.next_deadline_s()
+        wait_s = [due_ms / 1000 - clock.monotonic()] if due_ms is not None else []
+        if due_s is not None:
+            wait_s.append(due_s - clock.monotonic())
+        if wait_s:
+            # Deadlines are rounded to whole ms. The lower bound avoids a timer that fires too early
+            # and has to be set again.
+            self._timer = self._loop.call_later(max(0.0005, min(wait_s)), self._due)
+
+    @shielded
+    def _due(self) -> None:
+        self._timer = None
+        self._step()
+        for waiter in self._waiters:
+            _wake(waiter)
+
+    def _close(self) -> None:
+        if self._is_copy:
+            return  # The event loop shares its epoll with that of the parent.
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        if self._failure is None:
+            self._loop.remove_reader(self._descriptor)
+            self._failure = RuntimeError("this client is closed")
+        self._transport.close()
+        interrupts.closed(self)
+
+
+def _wake(waiter: asyncio.Future[None]) -> None:
+    if not waiter.done():
+        waiter.set_result(None)

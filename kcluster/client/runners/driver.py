@@ -1,0 +1,300 @@
+"""Runs a state machine of `client_core`: sends its requests, and gives it responses and the time.
+
+    core.exchange.outgoing --frames--> transport --responses--> core.exchange.arrived
+                         '-> Negotiation chooses the version of each request
+
+The transport reaches a broker by its id and reports lost connections. ZeroMQ and TCP differ in
+nothing else. A broker may have a second connection, with an id made by `second_connection`.
+
+Everything happens in the caller's thread, inside `step`. Only one thread at a time may call it.
+Other threads can use the state machine while they hold `lock`, which `step` releases to wait.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from dataclasses import dataclass
+from typing import Protocol, runtime_checkable
+
+from kcluster.basics import clock
+from kcluster.client.read_only import refuse_change
+from kcluster.client_core.exchange import Exchange, Outgoing
+from kcluster.client_core.explanation import Explanation
+from kcluster.client_core.negotiation import CORRELATION, Negotiation, OnUnsupported
+from kcluster.errors import ErrorCode, RemoteProtocolError
+from kcluster.wire.codec.frame import parse_response_header, request_frame
+from kcluster.wire.codec.message import decode
+from kcluster.wire.messages.find_coordinator import FindCoordinatorResponse
+from kcluster.wire.messages.metadata import MetadataResponse
+
+CLIENT_ID = "kcluster"
+
+LOGGER = "kcluster.client"
+"""Name of the logger that gets a warning when the client has waited for over two seconds for the
+same reason. When the program configures no handler, `logging` writes it to standard error."""
+
+REASON_CHECK_MS = 250
+"""How often the driver checks whether there is a reason to log."""
+
+STEP_MS_MAX = 500
+"""A step waits no longer than this, so that Ctrl-C and deadlines are handled in time."""
+
+RESPONSE_OBJECTS_MAX = 4_000_000
+"""Array elements of a response. Metadata has seven for each partition with three replicas."""
+
+
+@dataclass(frozen=True, slots=True)
+class Arrived:
+    """A response frame, without length prefix."""
+
+    broker_id: int
+    frame: bytes | memoryview
+
+
+@dataclass(frozen=True, slots=True)
+class Lost:
+    """The connection to a broker was lost. Outstanding responses will not arrive."""
+
+    broker_id: int
+
+
+@runtime_checkable
+class Transport(Protocol):
+    """Connections to the brokers of a cluster."""
+
+    @property
+    def is_ours(self) -> bool:
+        """Whether all brokers are of the same kcluster release as this client. The versions that
+        they support are then known without an ApiVersions request."""
+        ...
+
+    def brokers(self) -> list[int]:
+        """Ids of the brokers that can be reached before Metadata has named others."""
+        ...
+
+    def learn(self, broker_id: int, host: str, port: int) -> None:
+        """Set the address of a broker, as a Metadata or FindCoordinator response has it."""
+        ...
+
+    def send(self, broker_id: int, frame: bytes) -> bool:
+        """Send a request frame with its length prefix. False when the broker cannot be reached."""
+        ...
+
+    def hang_up(self, broker_id: int) -> None:
+        """Close the connection to this broker; the next `send` opens a new one. Responses on a
+        closed connection are not reported."""
+        ...
+
+    def why_lost(self, broker_id: int) -> str:
+        """Why `send` returned False or a connection was reported as lost, in words that name the
+        address. Empty when the reason is not known."""
+        ...
+
+    def wait(self, timeout_ms: int) -> list[Arrived | Lost]:
+        """Wait until a response arrives or a connection is lost, for up to `timeout_ms`."""
+        ...
+
+    def fileno(self) -> int:
+        """For an event loop: a descriptor that is readable when `wait(0)` has something to do."""
+        ...
+
+    def next_deadline_s(self) -> float | None:
+        """For an event loop: the monotonic time at which `wait(0)` has to be called even if the
+        descriptor is not readable. None when there is no such time."""
+        ...
+
+    def close(self) -> None: ...
+
+
+@runtime_checkable
+class SharedTransport(Transport, Protocol):
+    """A transport whose client can be used by several threads, and in programs that fork. Programs
+    may bring transports without these methods."""
+
+    def wake(self) -> None:
+        """End the current or the next `wait` at once. Any thread may call this."""
+        ...
+
+    def abandon(self) -> None:
+        """In a forked child process: close the descriptors that belong to the parent, so that its
+        connections go on."""
+        ...
+
+
+class Core(Protocol):
+    """A state machine of `client_core` that the driver can run."""
+
+    exchange: Exchange
+
+    def tick(self, now_ms: int) -> None: ...
+
+    def next_deadline(self) -> int | None: ...
+
+
+class Driver:
+    def __init__(
+        self,
+        core: Core,
+        transport: Transport,
+        *,
+        on_unsupported: OnUnsupported | None = None,
+        logs_waits: bool = True,
+    ) -> None:
+        """See `Negotiation` for `on_unsupported`, and LOGGER for `logs_waits`."""
+        self._logs_waits = logs_waits
+        self.lock = threading.RLock()
+        self._core = core
+        self._exchange = core.exchange
+        self._explanation = Explanation(core.exchange)
+        self._transport = transport
+        self._is_read_only = getattr(transport, "is_read_only", False)
+        self._shared = transport if isinstance(transport, SharedTransport) else None
+        self._negotiation = None if transport.is_ours else Negotiation(on_unsupported)
+        self._unanswered: dict[tuple[int, int], Outgoing] = {}
+        """Requests without a response, by (broker id, correlation id)."""
+        if hasattr(transport, "state_of"):
+            self._exchange.state_of = transport.state_of
+        self._next_reason_check_ms = 0
+        self._logged_reasons: set[str] = set()
+        """The reasons that were logged during the current wait."""
+
+    def now_ms(self) -> int:
+        return clock.monotonic_ns() // 1_000_000
+
+    def next_deadline_ms(self) -> int | None:
+        """When `step` has to be called at the latest, even if no response arrives."""
+        return self._core.next_deadline()
+
+    def wake(self) -> None:
+        """End the wait of the thread that is in `step`."""
+        if self._shared is not None:
+            self._shared.wake()
+
+    def abandon(self) -> None:
+        """This is the copy of a driver in a forked child process."""
+        if self._shared is not None:
+            self._shared.abandon()
+
+    @property
+    def has_requests(self) -> bool:
+        """Whether the next step will send a request."""
+        return bool(self._exchange.outgoing)
+
+    @property
+    def awaits_response(self) -> bool:
+        """Whether a request has no response yet."""
+        return bool(self._exchange.in_flight())
+
+    def step(self, timeout_ms: int = STEP_MS_MAX) -> bool:
+        """Send what the core wants to send, wait for a response or a deadline, and process it.
+
+        Returns whether anything was received, or sent after waiting. An event loop then has to call
+        `step` again: with ZeroMQ, a send can clear the descriptor's signal for a response that has
+        already arrived."""
+        with self.lock:
+            self._flush()
+            deadline = self._core.next_deadline()
+        wait_ms = min(timeout_ms, STEP_MS_MAX)
+        if deadline is not None:
+            wait_ms = min(wait_ms, max(0, deadline - self.now_ms()))
+        events = self._transport.wait(wait_ms)
+        with self.lock:
+            return self._process(events)
+
+    def _process(self, events: list[Arrived | Lost]) -> bool:
+        for event in events:
+            if isinstance(event, Lost):
+                self._lost(event.broker_id)
+            else:
+                self._arrived(event)
+        now_ms = self.now_ms()
+        self._core.tick(now_ms)
+        for broker_id in self._exchange.take_silent():
+            if not self._transport.is_ours:
+                self._transport.hang_up(broker_id)
+                self._lost(broker_id, "it did not answer in time")
+        if self._logs_waits and now_ms >= self._next_reason_check_ms:
+            self._next_reason_check_ms = now_ms + REASON_CHECK_MS
+            self._log_reason(now_ms)
+        return self._flush() or bool(events)
+
+    def _flush(self) -> bool:
+        negotiation, has_sent = self._negotiation, False
+        while self._exchange.outgoing:
+            outgoing, self._exchange.outgoing = self._exchange.outgoing, []
+            for each in outgoing if self._is_read_only else ():
+                refuse_change(each.request)
+            if negotiation is not None:
+                outgoing = [one for each in outgoing for one in negotiation.admit(each)]
+            self._send(outgoing)
+            has_sent = True
+        return has_sent
+
+    def _send(self, requests: list[Outgoing]) -> None:
+        unreachable: set[int] = set()
+        for each in requests:
+            if each.broker_id in unreachable:
+                continue
+            parts = request_frame(each.request, each.version, each.correlation, CLIENT_ID)
+            if not self._transport.send(each.broker_id, b"".join(parts)):
+                unreachable.add(each.broker_id)
+            elif each.response is not None:
+                self._unanswered[each.broker_id, each.correlation] = each
+        for broker_id in unreachable:
+            self._lost(broker_id)
+
+    def _log_reason(self, now_ms: int) -> None:
+        """Log why the client waits. Each reason is logged once, until the client has stopped
+        waiting."""
+        reason = self._explanation.reason(now_ms)
+        if reason is not None and reason not in self._logged_reasons:
+            self._logged_reasons.add(reason)
+            logging.getLogger(LOGGER).warning("still waiting: %s", reason)
+        elif reason is None and self._logged_reasons and not self._exchange.waits.open:
+            self._logged_reasons.clear()
+
+    def _lost(self, broker_id: int, why: str = "") -> None:
+        self._unanswered = {
+            key: each for key, each in self._unanswered.items() if each.broker_id != broker_id
+        }
+        if self._negotiation is not None:
+            self._negotiation.lost(broker_id)
+        self._exchange.lost(broker_id, self.now_ms(), why or self._transport.why_lost(broker_id))
+
+    def _arrived(self, event: Arrived) -> None:
+        frame = memoryview(event.frame)
+        if len(frame) < 4:
+            raise RemoteProtocolError(
+                f"broker {event.broker_id} sent a response of {len(frame)} bytes, too short for its"
+                " header"
+            )
+        correlation = int.from_bytes(frame[:4], "big", signed=True)
+        sent = self._unanswered.pop((event.broker_id, correlation), None)
+        if sent is None or sent.response is None:
+            return
+        _, position = parse_response_header(frame, sent.request.KEY, sent.version)
+        if correlation == CORRELATION and self._negotiation is not None:
+            released = self._negotiation.answered(event.broker_id, frame[position:])
+            # Requests that have timed out in the meantime are not sent: their senders repeat them.
+            self._send(
+                [
+                    one
+                    for one in released
+                    if one.correlation == CORRELATION or self._exchange.awaits(one)
+                ]
+            )
+            return
+        response = decode(
+            sent.response, frame, sent.version, position, objects=RESPONSE_OBJECTS_MAX
+        )
+        if isinstance(response, MetadataResponse):
+            for broker in response.brokers:
+                self._transport.learn(broker.node_id, broker.host, broker.port)
+        elif isinstance(response, FindCoordinatorResponse):
+            for found in response.coordinators:
+                if found.error_code == ErrorCode.NONE:
+                    self._transport.learn(found.node_id, found.host, found.port)
+            if not response.coordinators and response.error_code == ErrorCode.NONE:
+                self._transport.learn(response.node_id, response.host, response.port)
+        self._exchange.arrived(correlation, response, self.now_ms())

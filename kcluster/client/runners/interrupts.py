@@ -1,0 +1,193 @@
+"""Keeps the exception of a signal handler, such as KeyboardInterrupt, out of the client's code.
+
+Python raises it between any two lines. In the middle of a step, that would lose a request, a
+response or a record. So while a client is open, each handler of ENDING_SIGNALS is wrapped:
+
+    signal --> the handler runs at once --raises--> is the main thread in a shielded function?
+                 no:  the exception is raised
+                 yes: it waits in HELD, and the clients stop waiting for their sockets. It is raised
+                      before the next wait, or at the end of the outermost shielded function.
+
+Only the wrapper looks at the call stack, so a shield costs no time until a signal arrives. The
+callbacks of a program are not shielded, because they may block.
+"""
+
+from __future__ import annotations
+
+import _signal  # type: ignore[import-not-found]  # `signal.getsignal` is too slow for each call
+import contextlib
+import functools
+import inspect
+import sys
+import threading
+import weakref
+from collections.abc import Callable, Iterable
+from signal import SIGHUP, SIGINT, SIGTERM
+from types import CodeType, FrameType
+from typing import Any, Final, Protocol, TypeVar, cast
+
+from kcluster.basics import clock
+from kcluster.basics.signals import ENDING_SIGNALS
+from kcluster.client.arguments import Arguments
+
+F = TypeVar("F", bound=Callable[..., Any])
+T = TypeVar("T")
+
+HELD_S_MAX: Final = 1.0
+"""When an exception has been held for this time, that of the next signal is raised anywhere."""
+
+HELD: Final[list[tuple[BaseException, float]]] = []
+"""The exception that waits, if there is one, and the monotonic time of its signal."""
+
+
+class Interruptible(Protocol):
+    def _wake(self) -> None:
+        """An exception is held: have `raise_held` called soon. Called in a signal handler."""
+
+
+_shielded: Final[set[CodeType]] = set()
+_clients: Final[dict[int, weakref.ref[Interruptible]]] = {}
+"""The open clients, by their `id`."""
+_handlers: list[object] = []
+"""The handlers of ENDING_SIGNALS after the last call of `wrap_handlers`."""
+
+
+# --- shields
+
+
+def shielded(function: F) -> F:
+    """Hold exceptions while this function runs. It has to call `leave_shield` at its end if HELD is
+    not empty. `uninterrupted` does that for functions that can afford another call."""
+    _shielded.add(function.__code__)
+    return function
+
+
+def uninterrupted(method: F, arguments: Arguments | None = None) -> F:
+    """Decorates a method or a coroutine, so that it is shielded.
+
+    When a held exception takes the place of the result of a method `name`, the method
+    `_give_back_name` of the object gets that result, if there is such a method."""
+    give_back = f"_give_back_{method.__name__.strip('_')}"
+
+    @functools.wraps(method)
+    @shielded
+    def call(self: Any, *args: Any, **given: Any) -> Any:
+        try:
+            if arguments is not None and (args or given):
+                args, given = arguments.taken(args, given)
+            result = method(self, *args, **given)
+        except BaseException:
+            if HELD:
+                leave_shield(None)
+            raise
+        # CPython runs no signal handler between this test and the return.
+        return leave_shield(result, getattr(self, give_back, None)) if HELD else result
+
+    @functools.wraps(method)
+    @shielded
+    async def coroutine(self: Any, *args: Any, **given: Any) -> Any:
+        try:
+            if arguments is not None and (args or given):
+                args, given = arguments.taken(args, given)
+            result = await method(self, *args, **given)
+        except BaseException:
+            if HELD:
+                leave_shield(None)
+            raise
+        return leave_shield(result, getattr(self, give_back, None)) if HELD else result
+
+    return cast("F", coroutine if inspect.iscoroutinefunction(method) else call)
+
+
+def public(method: F) -> F:
+    """Decorates a method, so that it is `uninterrupted` and has its arguments `checked`."""
+    return uninterrupted(method, Arguments(method, method.__name__, has_self=True))
+
+
+def leave_shield(result: T, give_back: Callable[[T], None] | None = None) -> T:
+    """Raise the held exception, if the caller is the outermost shielded function of the main
+    thread. `give_back` then gets the result. Otherwise this returns the result."""
+    if _is_main_thread() and not _is_shielded(sys._getframe(1).f_back):
+        if give_back is not None:
+            give_back(result)
+        raise_held()
+    return result
+
+
+def raise_held() -> None:
+    """In the main thread, raise the held exception if there is one."""
+    if HELD and _is_main_thread():
+        raise HELD.pop()[0]
+
+
+def call_program(calls: Iterable[tuple[Callable[[T], object], T]]) -> None:
+    """Call each callback of the program with its argument. Ctrl-C can interrupt them."""
+    for callback, argument in calls:
+        callback(argument)
+
+
+def _is_shielded(frame: FrameType | None) -> bool:
+    while frame is not None and frame.f_code not in _shielded:
+        frame = frame.f_back
+        if frame is not None and frame.f_code is call_program.__code__:
+            return False
+    return frame is not None
+
+
+def _is_main_thread() -> bool:
+    return threading.current_thread() is threading.main_thread()
+
+
+# --- signal handlers
+
+
+class _Wrapper:
+    """A signal handler that calls another one, and holds its exception in shielded functions."""
+
+    def __init__(self, handler: Callable[[int, FrameType | None], object]) -> None:
+        self.handler = handler
+
+    def __call__(self, number: int, frame: FrameType | None) -> None:
+        try:
+            self.handler(number, frame)
+        except BaseException as exception:
+            now_s = clock.monotonic()
+            if not _is_shielded(frame) or (HELD and now_s - HELD[0][1] > HELD_S_MAX):
+                HELD.clear()
+                raise
+            if not HELD:
+                HELD.append((exception.with_traceback(None), now_s))
+            for reference in list(_clients.values()):
+                if (client := reference()) is not None:
+                    client._wake()
+
+
+def wrap_handlers() -> None:
+    """Wrap the handlers that the program has set since the last call. Only the main thread can."""
+    get = _signal.getsignal
+    handlers = [get(SIGINT), get(SIGTERM), get(SIGHUP)]  # a loop would take longer
+    if handlers == _handlers or not (_clients and _is_main_thread()):
+        return
+    for number, handler in zip(ENDING_SIGNALS, handlers, strict=True):
+        # The handlers of asyncio raise nothing at first, and it only removes them if it finds them.
+        module = getattr(getattr(handler, "func", handler), "__module__", None) or ""
+        if callable(handler) and module != __name__ and not module.startswith("asyncio."):
+            with contextlib.suppress(ValueError):  # Only the main interpreter can set handlers.
+                _signal.signal(number, _Wrapper(handler))
+    _handlers[:] = map(_signal.getsignal, ENDING_SIGNALS)
+
+
+def opened(client: Interruptible) -> None:
+    key = id(client)
+    _clients[key] = weakref.ref(client, lambda _: _clients.pop(key, None))
+    wrap_handlers()
+
+
+def closed(client: Interruptible) -> None:
+    """After the last client, the program has its own handlers again."""
+    _clients.pop(id(client), None)
+    if not _clients and _is_main_thread():
+        _handlers.clear()
+        for number in ENDING_SIGNALS:
+            if isinstance(wrapper := _signal.getsignal(number), _Wrapper):
+                _signal.signal(number, wrapper.handler)

@@ -1,0 +1,149 @@
+"""How a method of a public client waits: written once, for threads and for asyncio.
+
+Each method that waits is a generator that yields the longest time to wait:
+
+    class ConsumerCalls(Runner):
+        def _waiting_poll(self, ...) -> Waiting[list[ConsumerRecord]]:
+            yield 100                             # wait until something happens, at most 100 ms
+
+`in_threads.BlockingRunner` and `in_event_loop.AsyncRunner` run these generators. The package
+`generated` has the method `poll` and the coroutine `poll` that hand this one to them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Final,
+    TypedDict,
+    TypeVar,
+)
+
+from kcluster.basics import clock
+from kcluster.basics.forks import OfOneProcess, watch
+from kcluster.client.runners import interrupts
+from kcluster.client.runners.driver import Core, Driver, Transport
+from kcluster.client.transport.connect import Target, Where
+from kcluster.client_core.pending_requests import Timeouts
+
+if TYPE_CHECKING:
+    from kcluster.client_core.admin import AdminCore, Operation
+
+T = TypeVar("T")
+
+Waiting = Generator[float, None, T]
+"""A method that waits. It yields the longest time to wait, in ms, and is continued when something
+has happened or that time has passed. Its return value is the result of the method. It may use the
+state machine freely, because no other thread does at the same time."""
+
+CALLBACKS: Final = -1.0
+"""Yielded in place of a time: call the callbacks of the program that are due now. Other threads may
+use the client meanwhile, and so may the callbacks."""
+
+
+class OldNames(TypedDict, total=False):
+    """The old names of the arguments of all clients, for type checkers. `arguments.checked`
+    replaces them before a constructor runs."""
+
+    where: Where | None
+    patience: Timeouts | None
+
+
+class Runner(OfOneProcess):
+    """The base class of all clients: it has a state machine, and the driver that runs it.
+
+    A client has two subclasses of this one as its bases. The first has its arguments and its
+    methods, such as `ConsumerCalls`. The second, `BlockingRunner` or `AsyncRunner`, waits."""
+
+    _core: Any
+    """The state machine, a `Core`. If it has a method `unsupported`, that gets the requests which
+    a broker does not support."""
+
+    def __init__(self, target: Target, make_core: Callable[[list[int]], Core]) -> None:
+        """Connect. `make_core` gets the ids of the brokers that can be reached."""
+        self._target, self._make_core = target, make_core
+        self._open(self._connect())
+        watch(self)
+        interrupts.opened(self)
+
+    def _open(self, transport: Transport) -> None:
+        """Make a new state machine for this transport. Subclasses add their own state."""
+        self._core = self._make_core(transport.brokers())
+        self._transport = transport
+        unsupported = getattr(self._core, "unsupported", None)
+        self._driver = Driver(self._core, transport, on_unsupported=unsupported)
+        self._lock = self._driver.lock
+        """Held while a thread uses the state machine, and never while it waits for something."""
+
+    def _connect(self) -> Transport:
+        raise NotImplementedError
+
+    def _send_soon(self) -> None:
+        """The program has changed what the state machine wants to send."""
+        raise NotImplementedError
+
+    def _close(self) -> None:
+        raise NotImplementedError
+
+    def _wake(self) -> None:
+        """See `interrupts.Interruptible`."""
+        self._driver.wake()
+
+    def _call_back(self) -> None:
+        """Call the callbacks of the program that are due. For subclasses."""
+
+    def _now_ms(self) -> int:
+        return self._driver.now_ms()
+
+    def _result(self, admin: AdminCore, operation: Operation[T], timeout_ms: int) -> Waiting[T]:
+        """Run an operation, and return its result or raise its error."""
+        running = admin.start(operation, self._now_ms(), timeout_ms)
+        try:
+            while not running.is_done:
+                yield 1000
+        finally:
+            admin.forget(running)
+        if running.error is not None:
+            raise running.error
+        return running.result  # type: ignore[return-value]
+
+    def forked(self) -> None:
+        """kcluster calls this in a forked child process. See `forks.Forkable`."""
+        super().forked()
+        self._driver.abandon()
+
+
+class Deadline:
+    """A point in time, `timeout_ms` from now. None means never."""
+
+    def __init__(self, timeout_ms: float | None) -> None:
+        self._end = None if timeout_ms is None else clock.monotonic() + timeout_ms / 1000
+
+    @property
+    def left_ms(self) -> float:
+        """Milliseconds until the deadline, at least 0. Without a deadline, an hour."""
+        if self._end is None:
+            return 3_600_000
+        return max(0.0, (self._end - clock.monotonic()) * 1000)
+
+    @property
+    def is_over(self) -> bool:
+        return self.left_ms <= 0
+
+
+class Timeout(Deadline):
+    """The deadline of a method that waits. It is not over before the first wait, so that a call
+    with a timeout of 0 sends and receives, too."""
+
+    _has_waited = False
+
+    def wait_ms(self) -> float:
+        """The time that the method yields."""
+        self._has_waited = True
+        return self.left_ms
+
+    @property
+    def is_over(self) -> bool:
+        return self._has_waited and self.left_ms <= 0

@@ -1,0 +1,340 @@
+"""Runs a state machine of `client_core` for the threads of a program.
+
+    a thread in a method   drives, or waits for the next step of the thread that drives
+    background thread      drives what is due while no other thread is in a method
+
+The thread that *drives* sends, receives, and waits for the sockets. There is one at a time, and
+only it uses the transport. While it waits, other threads can use the state machine, and they wake
+it when they have added something to send. So a thread that waits for a result holds up no other,
+and a program with one thread pays for no change of threads.
+
+The background thread sends what is due when the program is busy with other work: batches after
+`linger_ms`, repeated requests, and the heartbeats of a group member. It starts when there is such
+work for the first time.
+
+A signal handler may call methods of a client that its thread is using. So all locks are reentrant.
+`interrupts.py` holds back the exception of a handler until the next wait.
+"""
+
+from __future__ import annotations
+
+import queue
+import threading
+import weakref
+from typing import Final, TypeVar
+
+from kcluster.basics.forks import not_here
+from kcluster.client.runners import interrupts
+from kcluster.client.runners.driver import STEP_MS_MAX, Transport
+from kcluster.client.runners.interrupts import HELD, raise_held, wrap_handlers
+from kcluster.client.runners.runner import CALLBACKS, Runner, Waiting
+from kcluster.errors import InvalidInput, UsageError
+
+T = TypeVar("T")
+
+QUIET_MS: Final = 20
+"""The background thread drives only when no other thread has done so for this time. It would only
+compete with them for the interpreter."""
+
+NEVER_MS: Final = 1 << 62
+
+BACKGROUND: Final = 0
+"""Stands for the background thread in place of a thread's id."""
+
+
+class BlockingRunner(Runner):
+    """The base class of clients whose methods block. Any number of threads can use it."""
+
+    _needs_background = True
+    """Whether something has to be done while no method of this client runs."""
+
+    def _connect(self) -> Transport:
+        return self._target.reach()
+
+    def _open(self, transport: Transport) -> None:
+        super()._open(transport)
+        self._changed = threading.Condition(self._lock)
+        """Notified after each step of the driving thread, if other threads wait for one."""
+        self._waiting = 0
+        """How many threads wait for `_changed`."""
+        self._driven_by: int | None = None
+        """The id of the thread that drives, if any, or BACKGROUND."""
+        self._steps = 0
+        """The number of steps that this thread is in. A signal handler can begin a second one."""
+        self._stepped_ms = 0
+        """When a thread other than the background thread last drove, or wanted to."""
+        self._background_at_ms = NEVER_MS
+        """When the background thread looks at the state machine, unless it is woken before."""
+        self._alone_until_ms = NEVER_MS
+        """Before this time, a new record has to wake a thread, because none would send it soon."""
+        self._background: _Background | None = None
+        self._failure: BaseException | None = None
+        """The background thread stores its error here. The next method that waits raises it."""
+        self._is_closed = False
+        self._was_forked = False
+        self._is_usable = True
+        """Whether this client is neither closed nor a copy in a forked process."""
+
+    # --- threads that are in a method
+
+    def _run(self, waiting: Waiting[T]) -> T:
+        """Run a method to its end in this thread. The caller is shielded from interrupts."""
+        if self._is_copy:
+            self._begin_anew()
+        wrap_handlers()
+        try:
+            while True:
+                with self._lock:
+                    try:
+                        timeout_ms = next(waiting)
+                    except StopIteration as end:
+                        found: T = end.value
+                        return found
+                    if HELD:
+                        raise_held()
+                    drives = timeout_ms != CALLBACKS and self._drives(timeout_ms)
+                if drives:
+                    self._step(int(timeout_ms))
+                elif timeout_ms == CALLBACKS:
+                    self._call_back()
+        finally:
+            with self._lock:
+                waiting.close()
+                if not self._is_closed:
+                    self._hand_over()
+
+    def _drives(self, timeout_ms: float) -> bool:
+        """Whether this thread drives now. If another thread does, wait for its next step. The
+        caller holds the lock. Raises UsageError when this client is closed."""
+        if self._is_closed:
+            raise self._closed()
+        self._raise_failure()
+        if self._takes_over():
+            return True
+        if self._driven_by == BACKGROUND or self._driver.has_requests:
+            self._driver.wake()
+        if timeout_ms > 0:
+            self._waiting += 1
+            try:
+                self._changed.wait(min(timeout_ms, STEP_MS_MAX) / 1000)
+            finally:
+                self._waiting -= 1
+        return False
+
+    def _raise_failure(self) -> None:
+        if self._failure is not None:
+            failure, self._failure = self._failure, None
+            raise failure
+
+    def _takes_over(self) -> bool:
+        """Whether this thread drives from now on, because no other one does. The caller holds the
+        lock."""
+        self._stepped_ms = self._now_ms()
+        me = threading.get_ident()
+        if self._driven_by not in (None, me):
+            return False
+        self._driven_by = me
+        self._steps += 1
+        return True
+
+    def _step(self, timeout_ms: int) -> None:
+        """Drive for one step. The caller has taken over."""
+        try:
+            self._driver.step(timeout_ms)
+        finally:
+            with self._lock:
+                self._steps -= 1
+                if not self._steps:
+                    self._driven_by = None
+                if self._waiting:
+                    self._changed.notify_all()
+
+    def _serve(self) -> None:
+        """Send and receive what is possible without waiting, or have the driving thread do it."""
+        wrap_handlers()
+        with self._lock:
+            drives = self._takes_over()
+        if drives:
+            self._step(0)
+        else:
+            self._driver.wake()
+
+    def _send_soon(self) -> None:
+        with self._lock:
+            self._hand_over()
+
+    # --- the background thread
+
+    def _hand_over(self) -> None:
+        """This thread has ended a method: have another one do what is due from now on. The caller
+        holds the lock."""
+        if self._driven_by is not None:
+            # That thread comes here, too, when it ends its method.
+            if self._driver.has_requests:
+                self._driver.wake()
+        elif self._needs_background:
+            if self._due_ms() < self._background_at_ms:
+                self._look_soon()
+            else:
+                self._alone_until_ms = self._background_at_ms - QUIET_MS
+
+    def _look_soon(self) -> None:
+        """Have the driving thread or the background thread look at the state machine now, because
+        something is due earlier than it knows."""
+        wrap_handlers()
+        with self._lock:
+            self._alone_until_ms = 0
+            if self._driven_by is not None:
+                self._driver.wake()
+                return
+            if self._background is None:
+                self._background = _Background(self)
+            self._background_at_ms = 0
+            self._background.bell.put(self)
+
+    def _due_ms(self) -> int:
+        """When to drive at the latest, while no thread is in a method."""
+        if self._driver.awaits_response:
+            return self._stepped_ms + QUIET_MS
+        deadline_ms = self._driver.next_deadline_ms()
+        return NEVER_MS if deadline_ms is None else max(deadline_ms, self._stepped_ms + QUIET_MS)
+
+    def _attend(self) -> float | None:
+        """Drive as long as something is due and no other thread wants to. Called by the background
+        thread. Returns the time until the next call in seconds; None to wait for the bell."""
+        while True:
+            with self._lock:
+                now_ms = self._now_ms()
+                if self._is_closed:
+                    return None
+                due_ms = self._due_ms()
+                if self._driven_by is not None:
+                    due_ms = max(due_ms, now_ms + QUIET_MS)
+                if due_ms > now_ms:
+                    self._background_at_ms = due_ms
+                    self._alone_until_ms = due_ms - QUIET_MS
+                    return None if due_ms == NEVER_MS else (due_ms - now_ms) / 1000
+                self._driven_by, self._steps = BACKGROUND, 1
+                self._alone_until_ms = now_ms + STEP_MS_MAX - QUIET_MS
+            try:
+                self._step(STEP_MS_MAX)
+            except Exception as failure:
+                self._failure = failure
+                self._background_at_ms = self._alone_until_ms = NEVER_MS
+                return None
+
+    def _is_busy(self) -> bool:
+        """Whether the background thread has to finish something even if the program has dropped
+        this client. For subclasses."""
+        return False
+
+    # --- the end
+
+    def _ensure_usable(self) -> None:
+        """Raise an error if this client is closed. If it is a copy, connect again."""
+        if self._is_copy:
+            self._begin_anew()
+        elif self._is_closed:
+            raise self._closed()
+
+    def _closed(self) -> UsageError:
+        kind = type(self).__name__
+        return UsageError(
+            f"this {kind} is closed", "its `close` was called, or its `with` block is over",
+            f"create a new {kind}",
+        )  # fmt: skip
+
+    def _close(self) -> None:
+        """Close the connections. Threads that are in a method get an error."""
+        if self._is_copy:
+            return
+        with self._lock:
+            if self._is_closed:
+                return
+            self._is_closed, self._is_usable = True, False
+            if self._background is not None:
+                self._background.bell.put(None)
+            while self._driven_by not in (None, threading.get_ident()):
+                self._driver.wake()
+                self._waiting += 1
+                self._changed.wait(STEP_MS_MAX / 1000)
+                self._waiting -= 1
+            self._changed.notify_all()
+        self._transport.close()
+        interrupts.closed(self)
+
+    # --- child processes
+
+    def forked(self) -> None:
+        """kcluster calls this in a forked child process. See `forks.Forkable`."""
+        super().forked()
+        self._is_usable = False
+        self._lock = threading.RLock()
+
+    def _begin_anew(self) -> None:
+        """A child process uses its copy of this client: connect again. Raises UsageError when the
+        program has brought the transport, because both processes would use it."""
+        if isinstance(self._target.where, Transport):
+            raise not_here(self)
+        with self._lock:
+            if self._is_copy:
+                self._open(self._target.begin())
+
+
+class OneThreadRunner(BlockingRunner):
+    """The base class of consumers, whose methods only one thread at a time can wait in."""
+
+    def _open(self, transport: Transport) -> None:
+        super()._open(transport)
+        self._thread = threading.RLock()
+        """Held by the thread that uses this consumer."""
+
+    def _run(self, waiting: Waiting[T]) -> T:
+        self._claim()
+        try:
+            return super()._run(waiting)
+        finally:
+            self._thread.release()
+
+    def _claim(self) -> None:
+        """Acquire `_thread`. Raises UsageError while another thread uses this consumer, as Java's
+        consumer does."""
+        if self._is_copy:
+            raise not_here(self)
+        if not self._thread.acquire(blocking=False):
+            kind = type(self).__name__
+            raise InvalidInput(
+                f"another thread is using this {kind}", "one thread at a time can use a consumer",
+                f"create a {kind} for each thread",
+            )  # fmt: skip
+
+
+class _Background:
+    """The background thread of one client. It ends when the client is closed or dropped."""
+
+    def __init__(self, client: BlockingRunner) -> None:
+        self.bell: _Bell = queue.SimpleQueue()
+        """Wakes the thread. The garbage collector may use it at any time, unlike an Event. A client
+        that is in it is not freed before the thread has looked at it."""
+        bell = self.bell
+        watched = weakref.ref(client, lambda _: bell.put(None))
+        name = f"kcluster {type(client).__name__}"
+        threading.Thread(target=_attend, args=(watched, bell), name=name, daemon=True).start()
+
+
+_Bell = queue.SimpleQueue[BlockingRunner | None]
+
+
+def _attend(watched: weakref.ref[BlockingRunner], bell: _Bell) -> None:
+    wait_s: float | None = None
+    while True:
+        client: BlockingRunner | None
+        try:
+            client = bell.get(timeout=wait_s)
+        except queue.Empty:
+            client = watched()
+        if client is None or client._is_closed:
+            return
+        wait_s = client._attend()
+        if not client._is_busy():
+            del client

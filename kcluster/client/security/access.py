@@ -1,0 +1,319 @@
+"""Applies a `ClientSecurity` to the connections of a client: the TLS handshake and authentication.
+
+    Access(security).encrypted(socket, host)   the socket with TLS, on which the handshake is due
+    Access(security).sign_in()                 the requests with which a connection begins
+
+`over_tcp` uses it without blocking, and `open_socket` for programs that have a plain socket.
+"""
+
+from __future__ import annotations
+
+import errno
+import secrets
+import socket
+import ssl
+import tempfile
+from pathlib import Path
+from typing import Any, Final
+
+from kcluster.basics.model import address_text
+from kcluster.client.security import key_stores
+from kcluster.client.security.settings import PEM, ClientSecurity
+from kcluster.client_core.authentication import OtherMechanism, SaslExchange, choose
+from kcluster.client_core.credentials import OAUTHBEARER, PLAIN, WITH_PASSWORD, Credentials
+from kcluster.client_core.mechanisms import Refused
+from kcluster.errors import (
+    AuthenticationFailed,
+    ConnectionOptions,
+    InvalidInput,
+    RemoteProtocolError,
+    UsageError,
+)
+
+FRAME_BYTES_MAX: Final = 1 << 20
+"""Largest response during authentication."""
+
+NOT_TLS: Final = "it does not speak TLS at this port"
+
+UNKNOWN_CA: Final = "its certificate was not issued by an authority that this client trusts"
+
+REASONS: Final = {
+    9: "its certificate is not valid yet",
+    10: "its certificate has expired",
+    7: UNKNOWN_CA,  # another authority of the same name has issued it
+    18: UNKNOWN_CA, 19: UNKNOWN_CA, 20: UNKNOWN_CA, 21: UNKNOWN_CA,
+}  # fmt: skip
+"""The reasons for OpenSSL's codes of failed verifications, X509_V_ERR_..."""
+
+OTHER_HOST: Final = (62, 64)
+"""X509_V_ERR_HOSTNAME_MISMATCH and X509_V_ERR_IP_ADDRESS_MISMATCH."""
+
+ALERTS: Final = {
+    "CERTIFICATE_REQUIRED": "it wants a client certificate",
+    "HANDSHAKE_FAILURE": "it refuses the TLS handshake, perhaps because it wants a client"
+    " certificate",
+    "BAD_CERTIFICATE": "it refuses the client certificate, or wants one",
+    "UNKNOWN_CA": "it does not trust the authority that issued the client certificate",
+    "CERTIFICATE_UNKNOWN": "it refuses the client certificate",
+    "CERTIFICATE_EXPIRED": "the client certificate has expired",
+    "PROTOCOL_VERSION": "it speaks only other versions of TLS",
+}
+"""What a broker means by the alerts of TLS, by the ends of their names in OpenSSL."""
+
+
+def _alert(error: ssl.SSLError) -> str:
+    """What the broker means by its alert; "" if the error is none of ALERTS."""
+    reason = error.reason or ""
+    return next((ALERTS[ending] for ending in ALERTS if reason.endswith(ending)), "")
+
+
+class TlsSocket(ssl.SSLSocket):
+    """Without blocking, it raises the same errors as a plain socket."""
+
+    problem: ssl.SSLError | None = None
+    """The alert with which the broker has refused this client, if it has."""
+
+    def send(self, data: Any, flags: int = 0) -> int:
+        """Send as much as the socket takes, in several records."""
+        view, sent = memoryview(data), 0
+        try:
+            while sent < len(view):
+                sent += super().send(view[sent:], flags)
+        except (ssl.SSLWantWriteError, ssl.SSLWantReadError):
+            if not sent:
+                raise BlockingIOError from None
+        except OSError as error:
+            # The broker may have said why before it closed the connection.
+            self.recv_into(bytearray(1))
+            raise ConnectionResetError(errno.ECONNRESET, str(error)) from None
+        return sent
+
+    def recv_into(self, buffer: Any, nbytes: int | None = None, flags: int = 0) -> int:
+        """Receive what there is, of several records if the socket does not block."""
+        view, got = memoryview(buffer), 0
+        try:
+            while got < len(view):
+                count = super().recv_into(view[got:], nbytes, flags)
+                got += count
+                if not count or self.gettimeout() != 0.0:
+                    break
+        except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
+            if not got:
+                raise BlockingIOError from None
+        except ssl.SSLError as error:
+            if _alert(error):
+                self.problem = error
+            if not got:
+                raise ConnectionResetError(errno.ECONNRESET, str(error)) from None
+        return got
+
+
+class Access:
+    """What all connections of a client share."""
+
+    def __init__(self, security: ClientSecurity) -> None:
+        """Raises UsageError when a certificate or key cannot be read."""
+        self._security = security
+        self._mechanism = security.mechanism
+        self._context = tls_context(security) if security.is_encrypted else None
+        if self._context is not None:
+            self._context.sslsocket_class = TlsSocket
+
+    @property
+    def is_encrypted(self) -> bool:
+        return self._context is not None
+
+    @property
+    def user(self) -> str:
+        return self._security.user
+
+    def encrypted(self, opened: socket.socket, host: str) -> ssl.SSLSocket:
+        """The socket with TLS. The caller does the handshake."""
+        assert self._context is not None
+        return self._context.wrap_socket(
+            opened, server_hostname=host.rstrip("."), do_handshake_on_connect=False
+        )
+
+    def sign_in(self) -> SaslExchange | None:
+        """A new SASL exchange; None if this client has no user. Raises UsageError when the file
+        with its token cannot be read."""
+        given = self._security
+        if not given.signs_in:
+            return None
+        mechanism, token = self._mechanism or WITH_PASSWORD[0], ""
+        if mechanism == OAUTHBEARER:
+            token = file_text(given.token_file, "the token").strip()
+            if not token.isascii():
+                what = f"cannot read the token in {given.token_file}"
+                raise InvalidInput(what, "it is not text in ASCII")
+        credentials = Credentials(
+            mechanism, given.user, given.password, token, given.token_extensions
+        )
+        return SaslExchange(credentials, secrets.token_urlsafe(24), "kcluster")
+
+    def accepts(self, other: OtherMechanism) -> bool:
+        """Whether the next authentication can use one of the mechanisms that the broker offers."""
+        chosen = choose(other.offered, is_encrypted=self.is_encrypted)
+        if self._security.mechanism or chosen in ("", other.wanted):
+            return False
+        self._mechanism = chosen
+        return True
+
+
+def not_accepted(address: tuple[str, int], error: Exception, user: str) -> AuthenticationFailed:
+    """The error for a broker and a client that do not accept each other."""
+    at = address_text(*address)
+    if isinstance(error, OtherMechanism | Refused):
+        what = f"{at} refuses user {user}" if user else f"{at} refuses the token"
+        is_plain = isinstance(error, OtherMechanism) and PLAIN in error.offered
+        hint = "sasl.mechanism=PLAIN in a properties file; it sends the password itself"
+        return AuthenticationFailed(what, str(error), hint if is_plain else "")
+    if isinstance(error, UsageError):
+        return AuthenticationFailed(error.what, error.why, error.hint)
+    why, hint = tls_problem(error), ""
+    if why == UNKNOWN_CA:
+        hint = ConnectionOptions("--ca FILE, or ssl.truststore.location in a properties file")
+    elif isinstance(error, ssl.SSLCertVerificationError):
+        hint = f"openssl s_client -showcerts -connect {at}"
+    return AuthenticationFailed(f"{at} cannot be used with TLS", why, hint)
+
+
+def tls_problem(error: Exception) -> str:
+    match error:
+        case ssl.SSLCertVerificationError(verify_code=code) if code in OTHER_HOST:
+            return f"its certificate is for another host: {error.verify_message.rstrip('.')}"
+        case ssl.SSLCertVerificationError():
+            other = f"its certificate is not valid: {error.verify_message}"
+            return REASONS.get(error.verify_code, other)
+        case ssl.SSLError(reason=str() as reason):
+            is_tls = reason not in _NO_TLS
+            return _alert(error) or (f"the handshake failed: {reason}" if is_tls else NOT_TLS)
+    return str(error)
+
+
+_NO_TLS: Final = (
+    "WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG",
+    "UNEXPECTED_EOF_WHILE_READING",
+)  # fmt: skip
+"""What OpenSSL says of bytes that are not TLS, and of a server that closes the connection."""
+
+
+# --- certificates -----------------------------------------------------------------------------
+
+
+def tls_context(security: ClientSecurity) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    if security.tls_version:
+        version = ssl.TLSVersion[security.tls_version.replace(".", "_")]
+        context.minimum_version = context.maximum_version = version
+    context.check_hostname = security.checks_host
+    # As in Java, each certificate in the trust store is trusted, whether it is a root or not, and
+    # those of old authorities may lack extensions.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    if security.ca:
+        trusted = key_stores.pem(file_text(security.ca, "the CA certificates"))
+        try:
+            context.load_verify_locations(cadata=trusted)
+        except (ssl.SSLError, ValueError) as error:
+            raise _unusable(security.ca, "CA certificates", error) from None
+    else:
+        context.load_default_certs()
+    if security.certificate:
+        _load_key(context, security)
+    return context
+
+
+def _load_key(context: ssl.SSLContext, security: ClientSecurity) -> None:
+    given = security.certificate
+    # Without a password, OpenSSL would ask for it in the terminal.
+    password = security.key_password or _no_password
+    try:
+        if PEM not in given and Path(given).expanduser().read_bytes().isascii():
+            context.load_cert_chain(Path(given).expanduser(), password=password)
+            return
+        # Python loads keys from files only. Only the owner can read this one.
+        with tempfile.NamedTemporaryFile("w", suffix=".pem") as file:
+            file.write(key_stores.pem(file_text(given, "the client certificate")))
+            file.flush()
+            context.load_cert_chain(file.name, password=password)
+    except (OSError, ValueError) as error:
+        raise _unusable(given, "client certificate and private key", error) from None
+
+
+def _no_password() -> str:
+    raise ValueError("the private key is encrypted, and there is no password for it")
+
+
+def file_text(given: str, what: str) -> str:
+    """The text of a file, or `given` itself if it is PEM."""
+    if PEM in given:
+        return given
+    try:
+        return key_stores.text(Path(given).expanduser().read_bytes())
+    except (OSError, ValueError) as error:
+        why = error.strerror if isinstance(error, OSError) else ""
+        raise InvalidInput(f"cannot read {what} in {given}", why or str(error)) from None
+
+
+def _unusable(given: str, what: str, error: Exception) -> UsageError:
+    where = "the settings have" if PEM in given else f"{given} has"
+    reason = getattr(error, "reason", None) or getattr(error, "strerror", None) or str(error)
+    return InvalidInput(f"{where} no usable {what}", reason, "openssl x509 -text -in FILE")
+
+
+# --- blocking ---------------------------------------------------------------------------------
+
+
+def open_socket(
+    address: tuple[str, int], security: ClientSecurity | None, timeout_s: float
+) -> socket.socket:
+    """A blocking connection to a broker, on which any request can be sent. Each step may take
+    `timeout_s`. Raises OSError when the broker cannot be reached, and AuthenticationFailed when the
+    two do not accept each other."""
+    access = Access(security) if security is not None else None
+    while True:
+        sign_in = access.sign_in() if access is not None else None
+        opened = socket.create_connection(address, timeout_s)
+        if access is None:
+            return opened
+        try:
+            return secured(opened, address[0], access, sign_in)
+        except OtherMechanism as other:
+            if not access.accepts(other):
+                raise not_accepted(address, other, access.user) from None
+        except (Refused, ssl.SSLError, RemoteProtocolError) as error:
+            raise not_accepted(address, error, access.user) from None
+
+
+def secured(
+    opened: socket.socket, host: str, access: Access, sign_in: SaslExchange | None
+) -> socket.socket:
+    """Do the TLS handshake and this authentication on a blocking socket, which an error closes."""
+    try:
+        if access.is_encrypted:
+            opened = encrypted = access.encrypted(opened, host)
+            encrypted.do_handshake()
+        request = None if sign_in is None else sign_in.begin()
+        while sign_in is not None and request is not None:
+            opened.sendall(request)
+            size = int.from_bytes(_exactly(opened, 4), "big")
+            if size > FRAME_BYTES_MAX:
+                raise RemoteProtocolError("it does not speak Kafka's protocol at this port")
+            request = sign_in.answered(_exactly(opened, size))
+    except BaseException:
+        opened.close()
+        raise
+    return opened
+
+
+def _exactly(opened: socket.socket, size: int) -> bytes:
+    parts = []
+    while size:
+        part = opened.recv(size)
+        if not part:
+            raise RemoteProtocolError("it closed the connection during the sign-in")
+        parts.append(part)
+        size -= len(part)
+    return b"".join(parts)

@@ -1,0 +1,162 @@
+"""Reads certificates and keys from what Java calls trust stores and key stores.
+
+The kind of a file is recognized by its content, whatever `ssl.truststore.type` says. Where Java
+would refuse the settings, the functions here call `warn` with the reason, and go on.
+
+Source: org.apache.kafka.common.security.ssl.DefaultSslEngineFactory of Apache Kafka 4.3.
+"""
+
+from __future__ import annotations
+
+import codecs
+import re
+import shlex
+import textwrap
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, Final
+
+from kcluster.client.security.settings import PEM
+from kcluster.errors import InvalidInput
+
+JKS: Final = b"\xfe\xed\xfe\xed"
+"""The first bytes of Java's own format."""
+
+UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+
+Warn = Callable[[str], None]
+
+
+def trust_store(given: Mapping[str, str], warn: Warn) -> str:
+    """The certificates that these settings trust, as PEM; "" if they name none."""
+    return _store(given, "trust", ("ssl.truststore.certificates",), warn)
+
+
+def key_store(given: Mapping[str, str], warn: Warn) -> str:
+    """The private key and the certificates of these settings, as PEM; "" if they name none."""
+    found = _store(given, "key", ("ssl.keystore.key", "ssl.keystore.certificate.chain"), warn)
+    if re.search(f"{PEM}(RSA|EC|DSA) PRIVATE KEY", found):
+        warn("the private key has to be PKCS8, which `openssl pkcs8 -topk8` makes of it")
+    if "ssl.key.password" in given and f"{PEM}PRIVATE KEY" in found:
+        if given.get("ssl.keystore.type") == "PEM":
+            warn("ssl.key.password is set, but the private key is not encrypted")
+        elif given["ssl.key.password"] != given.get("ssl.keystore.password"):
+            warn("ssl.key.password is not the password of the private key")
+    return found
+
+
+def _store(given: Mapping[str, str], kind: str, inline: tuple[str, ...], warn: Warn) -> str:
+    """`kind` is "trust" or "key". `inline` are the settings that can have its PEM text."""
+    store = f"ssl.{kind}store"
+    location, password = given.get(f"{store}.location"), given.get(f"{store}.password")
+    texts = {name: given[name] for name in inline if name in given}
+    for name in (f"{store}.location", *texts):
+        if given.get(name) == "":
+            warn(f"{name} is empty; leave it out")
+    if location:
+        if texts:
+            warn(f"{store}.location and {next(iter(texts))} cannot both be set")
+        if location.startswith("~"):
+            warn(f"{store}.location begins with ~, which only a shell replaces")
+        path = Path(location)
+        content = _read(path, f"{kind} store")
+        if PEM not in text(content):
+            found = _from_pkcs12(path, content, password or "", kind, warn)
+            if given.get(f"{store}.type", "JKS").upper() not in ("JKS", "PKCS12"):
+                warn(f"{path} needs {store}.type=PKCS12")
+            if kind == "key" and password is None:
+                warn(f"{path} needs {store}.password")
+            return found
+        if content.startswith(UTF_16):
+            warn(f"{path} is saved as UTF-16")
+        texts = {location: text(content)}
+    if not any(texts.values()):
+        if password is not None:
+            warn(f"{store}.password is set without {store}.location")
+        return ""
+    if given.get(f"{store}.type") != "PEM":
+        warn(f"a {kind} store in the format PEM needs {store}.type=PEM")
+    if password is not None:
+        warn(f"{store}.password cannot be set for the format PEM")
+    for name, value in texts.items():
+        if re.search(rf"{PEM}[A-Z ]+-----\S|-----END [A-Z ]+-----[^\s-]", value):
+            warn(f"{name} needs a space or a line end after each BEGIN and END line")
+        elif any(line.count(f"{PEM}CERTIFICATE") > 1 for line in value.splitlines()):
+            warn(
+                f"Java reads only the last of the certificates in one line of {name};"
+                " write \\n after each END line"
+            )
+    return pem("\n".join(texts.values()))
+
+
+def text(content: bytes) -> str:
+    """The text of a file that may be PEM. Bytes of other encodings become U+FFFD."""
+    return content.decode("utf-16" if content.startswith(UTF_16) else "utf-8-sig", "replace")
+
+
+def pem(text: str) -> str:
+    """The PEM blocks of a text in the form that OpenSSL expects: in ASCII, without the text around
+    them, and with line ends. A properties file often has spaces there, or nothing, because its
+    lines continue after a backslash. A text without blocks is returned for OpenSSL to refuse."""
+    blocks = []
+    for label, body, end in _BLOCK.findall(text):
+        # An encrypted key in the format before PKCS8 has headers, such as `Proc-Type: 4,ENCRYPTED`.
+        lines = [body.strip()] if ":" in body else textwrap.wrap("".join(body.split()), 64)
+        blocks += [f"{PEM}{label}-----", *lines, end]
+    return ("".join(f"{line}\n" for line in blocks) or text).encode("ascii", "replace").decode()
+
+
+_BLOCK: Final = re.compile(rf"{PEM}([A-Z0-9 ]+)-----((?:[^-]|-(?!----))*+)(-----END \1-----)?")
+
+
+def _from_pkcs12(path: Path, content: bytes, password: str, kind: str, warn: Warn) -> str:
+    store, serialization = _pkcs12(path, content, password)
+    found = "".join(
+        each.certificate.public_bytes(serialization.Encoding.PEM).decode()
+        for each in (store.cert, *store.additional_certs)
+        if each is not None
+    )
+    if kind == "key":
+        if store.key is None:
+            raise InvalidInput(f"{path} has no private key")
+        private: bytes = store.key.private_bytes(
+            serialization.Encoding.PEM,
+            serialization.PrivateFormat.PKCS8,
+            serialization.NoEncryption(),
+        )
+        return private.decode() + found
+    if not found:
+        raise InvalidInput(f"{path} has no certificate")
+    from kcluster.client.security.trust_marks import has_trust_mark  # noqa: PLC0415 - needs cryptography
+
+    if store.additional_certs and not has_trust_mark(content, password, store.additional_certs):
+        warn(f"no certificate in {path} is marked as trusted, as `keytool -importcert` marks them")
+    return found
+
+
+def _read(path: Path, kind: str) -> bytes:
+    try:
+        return path.expanduser().read_bytes()
+    except (OSError, ValueError, RuntimeError) as error:  # also a zero byte, or ~ of no user
+        why = getattr(error, "strerror", None) or str(error)
+        raise InvalidInput(f"cannot read the {kind} {path}", why) from None
+
+
+def _pkcs12(path: Path, content: bytes, password: str) -> tuple[Any, Any]:
+    """The content of a PKCS12 file, and the module that writes it as PEM."""
+    if content.startswith(JKS):
+        raise InvalidInput(
+            f"{path} cannot be read",
+            "it is a JKS store, which only Java reads",
+            f"keytool -importkeystore -srckeystore {shlex.quote(str(path.expanduser()))}"
+            f" -destkeystore {shlex.quote(f'{path.stem}.p12')} -deststoretype PKCS12",
+        )
+    from cryptography.hazmat.primitives import serialization  # noqa: PLC0415 - slow to import
+    from cryptography.hazmat.primitives.serialization import pkcs12  # noqa: PLC0415
+
+    try:
+        return pkcs12.load_pkcs12(content, password.encode() or None), serialization
+    except ValueError:
+        raise InvalidInput(
+            f"{path} cannot be read", "its password is wrong, or it is neither PEM nor PKCS12"
+        ) from None

@@ -1,0 +1,22 @@
+"""Authenticates to a cluster of this machine, whose directory has what its users need for that."""
+
+from __future__ import annotations
+
+from kcluster.client.security.settings import ClientSecurity
+from kcluster.supervisor_client.client_settings import client_settings
+from kcluster.supervisor_client.find import locate, running_cluster
+
+
+def local_security(
+    cluster: str, user: str | None = None, password: str = ""
+) -> tuple[str, ClientSecurity]:
+    """The addresses of a running cluster, and the settings with which `user` connects to them. See
+    `client_settings`."""
+    found = client_settings(locate(cluster), running_cluster(cluster), user, password)
+    return found.bootstrap, ClientSecurity(
+        ca=found.ca_file,
+        certificate=found.certificate,
+        user=found.user,
+        password=found.password,
+        mechanism=found.mechanism if found.user else "",  # tokens are not known here
+    )

@@ -1,0 +1,323 @@
+"""Reads the security settings of a Kafka client from a properties file, such as the one that
+Kafka's own tools take with `--command-config`.
+
+    file --parse--> names and values --security--> ClientSecurity
+
+A setting of security that cannot be followed is an error, which names it. What only Java would
+refuse is followed, with a warning. Messages never contain a value that may be a password.
+
+Sources: java.util.Properties; org.apache.kafka.clients.CommonClientConfigs, SslConfigs and
+SaslConfigs of Apache Kafka 4.3.
+"""
+
+from __future__ import annotations
+
+import codecs
+import logging
+import re
+from collections.abc import Callable, Mapping
+from functools import cache, partial
+from pathlib import Path
+from typing import Final, NoReturn
+from urllib.parse import unquote, urlsplit
+
+from kcluster.client.runners.driver import LOGGER
+from kcluster.client.security import jaas, key_stores
+from kcluster.client.security.settings import PEM, TLS_VERSIONS, ClientSecurity
+from kcluster.client_core.credentials import MECHANISMS, OAUTHBEARER, PLAIN
+from kcluster.config.values import BLANKS
+from kcluster.errors import ConnectionOptions, InvalidInput, UsageError
+
+FILE_BYTES_MAX: Final = 1 << 20
+
+PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
+
+BOOTSTRAP: Final = "bootstrap.servers"
+
+FOLLOWED: Final = frozenset({
+    "security.protocol", "sasl.mechanism", "sasl.jaas.config",
+    "sasl.oauthbearer.token.endpoint.url", "ssl.truststore.location", "ssl.truststore.type",
+    "ssl.truststore.password", "ssl.truststore.certificates", "ssl.keystore.location",
+    "ssl.keystore.type", "ssl.keystore.password", "ssl.keystore.certificate.chain",
+    "ssl.keystore.key", "ssl.key.password", "ssl.endpoint.identification.algorithm",
+    "ssl.protocol", "ssl.enabled.protocols",
+})  # fmt: skip
+
+HARMLESS: Final = re.compile(
+    r"sasl\.(kerberos\.|login\.(refresh|retry|connect|read)\.|oauthbearer\.(clock|expected|jwks"
+    r"|scope\.claim|sub\.claim)).*|ssl\.secure\.random\.implementation"
+    r"|schema\.registry\.(url|ssl\..*)|(schema\.registry\.)?basic\.auth\..*"
+)
+"""These only matter for Kerberos, in brokers, inside Java, or for a schema registry."""
+
+ACCEPTED: Final = {
+    "config.providers": "",
+    "security.providers": "",
+    "ssl.cipher.suites": "",
+    "ssl.engine.factory.class": r".*\.DefaultSslEngineFactory",
+    "ssl.provider": "SunJSSE",
+    "ssl.keymanager.algorithm": "(New)?SunX509|PKIX",
+    "ssl.trustmanager.algorithm": r"(Sun)?PKIX|(Sun)?X\.?509",
+    "sasl.client.callback.handler.class": r".*\.(OAuthBearer)?SaslClientCallbackHandler",
+    "sasl.login.class": r".*\.(Default|OAuthBearerRefreshing)Login",
+    "sasl.login.callback.handler.class": r".*\.OAuthBearerLoginCallbackHandler",
+    "sasl.oauthbearer.jwt.retriever.class": r".*\.(Default|File)JwtRetriever",
+    "sasl.oauthbearer.jwt.validator.class": r".*\.(Default|Client)JwtValidator",
+}
+"""The further settings that change how Java's client connects, and those of their values that agree
+with what this client does. Like Java, this client passes over all other names."""
+
+OLD_TLS: Final = ("SSLv3", "TLSv1", "TLSv1.1")
+"""Java knows these versions, but speaks none of them."""
+
+LIBRDKAFKA: Final = {
+    "ssl.ca.location": "ssl.truststore.location",
+    "ssl.certificate.location": "ssl.keystore.location",
+    "ssl.key.location": "ssl.keystore.location",
+    "sasl.mechanisms": "sasl.mechanism",
+    "sasl.username": "sasl.jaas.config",
+    "sasl.password": "sasl.jaas.config",
+}
+"""Settings of clients in other languages, and those of Kafka's own clients in their place."""
+
+
+def read(path: Path) -> tuple[str | None, ClientSecurity]:
+    """The bootstrap addresses of a file, if it has any, and its security settings. Raises
+    UsageError when one cannot be followed."""
+    given = settings(path)
+    return given.get(BOOTSTRAP), security(given, str(path))
+
+
+def settings(path: Path) -> dict[str, str]:
+    """All settings of a file. Raises UsageError when it cannot be read."""
+    try:
+        with path.expanduser().open("rb") as file:
+            content = file.read(FILE_BYTES_MAX + 1)
+    except OSError as error:
+        raise InvalidInput(f"cannot read {path}", str(error.strerror)) from None
+    if len(content) > FILE_BYTES_MAX:
+        raise InvalidInput(f"{path} is too large for a properties file")
+    found = parse(content, str(path))
+    if not found:
+        why = "it is empty, or has comments only"
+        raise InvalidInput(f"{path} has no settings", why)
+    return found
+
+
+# --- the format of java.util.Properties ---------------------------------------------------------
+
+_COMMENT: Final = re.compile(r"(?:[ \t\f]*\\(?:\r\n?|\n))*[ \t\f]*[#!][^\r\n]*")
+"""A backslash at the end of a comment does not continue it."""
+_LINE: Final = re.compile(r"((?:\\(?:\r\n|.|\Z)|[^\\\r\n])*)(?:\r\n|\r|\n|\Z)", re.DOTALL)
+"""A line with those that continue it."""
+_CONTINUATION: Final = re.compile(r"\\(?:\r\n?|\n|\Z)[ \t\f]*|(\\.)")
+"""A backslash before a line end, or in the group another escape."""
+_PAIR: Final = re.compile(r"((?:\\.|[^\\=: \t\f])*)[ \t\f]*(?:[=:][ \t\f]*)?(.*)")
+_ESCAPE: Final = re.compile(r"\\(?:u([0-9a-fA-F]{4})|(.))")
+_LETTERS: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
+
+
+def parse(content: bytes, place: str) -> dict[str, str]:
+    """Names and values, of which the last one counts. Raises UsageError, which names the line, for
+    characters that cannot be read for certain."""
+    text, found, position = _decoded(content, place), {}, 0
+    is_utf8 = not content.startswith(key_stores.UTF_16) and len(text) < len(content)
+
+    def here() -> str:
+        return f"{place}, line {text.count(chr(10), 0, start) + 1}"
+
+    while position < len(text):
+        if comment := _COMMENT.match(text, position):
+            position = comment.end()
+        line = _LINE.match(text, position)
+        assert line is not None
+        start, position = line.start(), max(line.end(), position + 1)
+        joined = _CONTINUATION.sub(r"\1", line[1]).lstrip(" \t\f")
+        if not joined:
+            continue
+        pair = _PAIR.fullmatch(joined)
+        assert pair is not None
+        name, value = _unescaped(pair[1]), _unescaped(pair[2])
+        if re.search("[\x80-\x9f]", joined) or re.search("[\ud800-\udfff]", name + value):
+            shown = name if name and name.isprintable() else "a setting"
+            raise InvalidInput(
+                f"{here()}: the value of {shown} has a character of an unknown encoding",
+                "Kafka reads these files as ISO 8859-1, and escapes as UTF-16",
+                r"write the character as an escape, such as \u20ac for the euro sign",
+            )
+        if any(letter == "u" for _, letter in _ESCAPE.findall(joined)):
+            _warn(here(), r"\u begins no Unicode escape; write a backslash as \\")
+        if not start and content.startswith(codecs.BOM_UTF8):
+            _warn(here(), "a byte order mark counts as a part of the first name")
+        if is_utf8 and name in FOLLOWED and not joined.isascii() and PEM not in value:
+            _warn(here(), r"Kafka's tools do not read UTF-8; write an escape, such as \u00fc for ü")
+        found[name] = value
+    return found
+
+
+def _unescaped(text: str) -> str:
+    """Java writes a character beyond U+FFFF, such as an emoji, as two escapes."""
+    units = _ESCAPE.sub(
+        lambda found: chr(int(found[1], 16)) if found[1] else _LETTERS.get(found[2], found[2]), text
+    )
+    return units.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "surrogatepass")
+
+
+def _decoded(content: bytes, place: str) -> str:
+    """Editors save these files in UTF-8, and Java in ISO 8859-1. With letters beyond ASCII, a file
+    is hardly ever valid in both."""
+    try:
+        if content.startswith(key_stores.UTF_16):
+            _warn(place, "it is saved as UTF-16")
+            return content.decode("utf-16")
+        return content.decode("utf-8-sig")
+    except UnicodeDecodeError:
+        if content.startswith((*key_stores.UTF_16, codecs.BOM_UTF8)):
+            raise UsageError(f"{place} is damaged", "it is not valid Unicode") from None
+        return content.decode("latin-1")
+
+
+def _warn(place: str, why: str) -> None:
+    logging.getLogger(LOGGER).warning("%s: Java would refuse or misread this file: %s", place, why)
+
+
+# --- Kafka's settings -----------------------------------------------------------------------------
+
+
+def security(given: Mapping[str, str], place: str) -> ClientSecurity:
+    """What these settings say. `place`: the file's name for error messages."""
+
+    def refuse(name: str, why: str, hint: str = "") -> NoReturn:
+        raise InvalidInput(f"{place}: {name} cannot be followed", why, hint)
+
+    warn = cache(partial(_warn, place))  # It gives each reason once.
+    # Kafka removes blanks around each value, also around a password.
+    given = {name: value.strip(BLANKS) for name, value in given.items()}
+    protocol = given.get("security.protocol", PROTOCOLS[0]).upper()
+    if protocol not in PROTOCOLS:
+        refuse("security.protocol", f"{protocol!r} is not one of {', '.join(PROTOCOLS)}")
+    _check(given, protocol, refuse)
+    found = ClientSecurity()
+    if protocol.endswith("SSL"):
+        found = _tls(given, refuse, warn)
+    if protocol.startswith("SASL"):
+        found = _with_sasl(found, given, refuse, warn)
+    return found
+
+
+Refuse = Callable[..., NoReturn]
+"""Called with the name of a setting, why it cannot be followed, and what to do."""
+
+
+def _check(given: Mapping[str, str], protocol: str, refuse: Refuse) -> None:
+    """Refuse settings of security that cannot be followed, and log which others have no effect."""
+    unused = tuple(f"{layer.lower()}." for layer in ("SSL", "SASL") if layer not in protocol)
+    others = []
+    for name, value in given.items():
+        if name in FOLLOWED or name == BOOTSTRAP or HARMLESS.fullmatch(name) or not value:
+            continue
+        if name in ACCEPTED and not name.startswith(unused):
+            if not re.fullmatch(ACCEPTED[name], value, re.IGNORECASE):
+                refuse(name, "this client does not have what it asks for")
+        elif name in LIBRDKAFKA and LIBRDKAFKA[name] not in given:
+            why = f"librdkafka has it; this file is read as one for Java, with {LIBRDKAFKA[name]}"
+            refuse(
+                name,
+                why,
+                ConnectionOptions("--ca, --user and --password-file, without --client-config"),
+            )
+        elif name.lower() in FOLLOWED:
+            refuse(name, "Kafka writes the names of settings in small letters", name.lower())
+        else:
+            others.append(name)
+    if others:
+        logging.getLogger(LOGGER).warning(
+            "only the settings with which a client connects are read from a properties file,"
+            " not %s",
+            ", ".join(others),
+        )
+
+
+def _tls(given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn) -> ClientSecurity:
+    algorithm = given.get("ssl.endpoint.identification.algorithm", "https").lower()
+    if algorithm not in ("https", ""):
+        refuse("ssl.endpoint.identification.algorithm", "it has to be https, or empty")
+    return ClientSecurity(
+        has_tls=True,
+        tls_version=_tls_version(given, refuse, warn),
+        ca=key_stores.trust_store(given, warn),
+        checks_host=bool(algorithm),
+        certificate=key_stores.key_store(given, warn),
+        key_password=given.get("ssl.key.password", ""),
+    )
+
+
+def _tls_version(given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn) -> str:
+    """The only version that the settings allow; "" if they allow both."""
+    known = {each.lower(): each for each in ("SSLv2Hello", *OLD_TLS, *TLS_VERSIONS)}
+    listed = given.get("ssl.enabled.protocols", "").replace(",", " ").split() or TLS_VERSIONS
+    enabled = {known.get(each.lower()) for each in listed}
+    versions = [each for each in TLS_VERSIONS if each in enabled]
+    if not versions:
+        refuse("ssl.enabled.protocols", f"it has neither {' nor '.join(TLS_VERSIONS)}")
+    if not enabled.issuperset(listed):
+        warn(f"ssl.enabled.protocols can only have {', '.join(known.values())}")
+    highest = (given.get("ssl.protocol") or "TLS").lower()
+    if highest not in ("tls", "ssl", *known):
+        refuse("ssl.protocol", f"it is not one of TLS, {', '.join(TLS_VERSIONS)}")
+    if known.get(highest) in OLD_TLS:
+        warn(f"ssl.protocol={known[highest]} leaves Java without a cipher; leave it out")
+    # With an older version as ssl.protocol, Java has none of the ciphers of TLS 1.3.
+    if highest not in ("tls", "ssl", "tlsv1.3"):
+        if "TLSv1.2" not in versions:
+            refuse("ssl.protocol", "it excludes TLSv1.3, the only one of ssl.enabled.protocols")
+        return "TLSv1.2"
+    return versions[0] if len(versions) == 1 else ""
+
+
+def _with_sasl(
+    tls: ClientSecurity, given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn
+) -> ClientSecurity:
+    from dataclasses import replace  # noqa: PLC0415
+
+    mechanism = given.get("sasl.mechanism", "").strip().upper()
+    if mechanism not in MECHANISMS:
+        what = repr(mechanism) if mechanism else "Kafka's default, GSSAPI (Kerberos),"
+        why = f"{what} is not one of {', '.join(MECHANISMS)}"
+        refuse("sasl.mechanism", why, "sasl.mechanism=SCRAM-SHA-256")
+    if mechanism != given["sasl.mechanism"]:
+        warn(f"sasl.mechanism has to be written as {mechanism}")
+    try:
+        login = jaas.parse(given.get("sasl.jaas.config", ""), warn)
+    except ValueError as problem:
+        refuse("sasl.jaas.config", str(problem))
+    options = login.options
+    if mechanism == OAUTHBEARER:
+        if any(name.startswith("unsecuredLogin") for name in options):
+            refuse("sasl.jaas.config", "this client makes no unsigned tokens")
+        url = urlsplit(given.get("sasl.oauthbearer.token.endpoint.url", ""))
+        if url.scheme.lower() != "file":
+            refuse(
+                "sasl.oauthbearer.token.endpoint.url",
+                "this client takes a token only from a file",
+                "sasl.oauthbearer.token.endpoint.url=file:///home/alice/token.jwt",
+            )
+        extensions = tuple(
+            (name.removeprefix("extension_"), value)
+            for name, value in options.items()
+            if name.startswith("extension_")
+        )
+        file = unquote(url.path)
+        return replace(tls, mechanism=mechanism, token_file=file, token_extensions=extensions)
+    if not login.has_password:
+        refuse("sasl.jaas.config", f"{login.module} does not go with {mechanism}")
+    # Java has no SCRAM until it has loaded that module.
+    if mechanism != PLAIN and not login.module.endswith("ScramLoginModule"):
+        warn(f"{mechanism} needs {jaas.WITH_PASSWORD['ScramLoginModule']} in sasl.jaas.config")
+    if options.get("tokenauth", "").lower() == "true":
+        refuse("sasl.jaas.config", "this client has no delegation tokens (tokenauth)")
+    user, password = options.get("username", ""), options.get("password", "")
+    if not user or not password:
+        missing = "password" if user else "username"
+        refuse("sasl.jaas.config", f"it has no {missing}")
+    return replace(tls, mechanism=mechanism, user=user, password=password)

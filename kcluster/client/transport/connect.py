@@ -1,0 +1,179 @@
+"""Opens the transport to a cluster: TCP for addresses, ZeroMQ for the name of a local cluster.
+
+Target("localhost:19092").reach()      any cluster that speaks Kafka's protocol
+Target(cluster="dev").reach()          a kcluster cluster that this user started
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from kcluster.client.runners.driver import Transport
+from kcluster.client.transport.tcp import TcpTransport
+from kcluster.client.transport.zmq import BusTransport
+from kcluster.errors import ArgumentError, InvalidInput, NotRunning, UsageError
+from kcluster.supervisor_client.control import ControlClient
+from kcluster.supervisor_client.find import connect, running_cluster
+
+if TYPE_CHECKING:
+    from kcluster.client.security.settings import ClientSecurity
+
+Where = str | Sequence[str] | Transport
+"""Bootstrap addresses, as one text or a list, or a transport that is open already."""
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """The cluster to which a client connects, and how it authenticates there."""
+
+    where: Where | None = None
+    cluster: str | None = None
+    security: ClientSecurity | str | None = None
+    """As a text, the name of a properties file. It also has the addresses if nothing else does."""
+    user: str | None = None
+    """A user of a local cluster, whose directory has the password."""
+    is_read_only: bool = False
+    """Whether its clients raise UsageError instead of sending a request that changes something."""
+
+    def reach(self) -> Transport:
+        """Connect. Raises UsageError when no broker accepts a connection, or unless there are
+        either addresses or a name."""
+        return self._open(over_tcp)
+
+    def begin(self) -> Transport:
+        """Connect for an event loop: this returns before a TCP connection is open."""
+        return self._open(_begin_tcp)
+
+    def _open(self, open_tcp: Callable[[str, ClientSecurity | None], TcpTransport]) -> Transport:
+        where, security = self._addresses()
+        if where is None:
+            assert self.cluster is not None
+            transport = by_name(self.cluster)
+        elif isinstance(where, Transport):
+            transport = where
+        else:
+            transport = open_tcp(where if isinstance(where, str) else ",".join(where), security)
+        if self.is_read_only:
+            assert isinstance(transport, TcpTransport), "a read-only target has addresses"
+            transport.is_read_only = True
+        return transport
+
+    def _addresses(self) -> tuple[Where | None, ClientSecurity | None]:
+        """Where to connect over TCP, and with which settings; (None, None) for ZeroMQ."""
+        where, security = self.where, self.security
+        if isinstance(security, str):
+            from kcluster.client.security import properties  # noqa: PLC0415 - rarely needed
+
+            address, security = properties.read(Path(security))
+            if where is None and self.cluster is None:
+                where = address
+        _ensure_one(where, self.cluster)
+        if self.user is None and security is None:
+            return where, None
+        if isinstance(where, Transport):
+            raise ArgumentError("a transport that is open already has its user")
+        if self.user is None:
+            cluster = self.cluster
+            return running_cluster(cluster).bootstrap if cluster is not None else where, security
+        if self.cluster is None or security is not None:
+            raise ArgumentError(
+                "a client needs more than the name of its user",
+                "only for a cluster of this machine, kcluster knows the password",
+                "security=ClientSecurity(user=..., password=...)",
+            )
+        from kcluster.client.security.local_user import local_security  # noqa: PLC0415 - rarely needed
+
+        return local_security(self.cluster, self.user)
+
+
+def _ensure_one(where: Where | None, cluster: str | None) -> None:
+    if (where is None) == (cluster is None):
+        raise InvalidInput(
+            "a client needs either bootstrap addresses or the name of a cluster",
+            "both were given" if where is not None else "neither was given",
+            'Producer("localhost:19092") or Producer(cluster="dev")',
+        )
+
+
+def by_name(cluster: str) -> Transport:
+    """A transport to the brokers of a local cluster that this user started."""
+    control = connect(cluster)
+    try:
+        return over_bus(control, control.close)
+    except BaseException:
+        control.close()
+        raise
+
+
+def over_bus(control: ControlClient, on_close: Callable[[], None] = lambda: None) -> Transport:
+    """A transport to the brokers of this supervisor. Raises UsageError when none is running."""
+    transport = BusTransport(control.states, on_close)
+    if not transport.brokers():
+        transport.close()
+        raise NotRunning(
+            f"no broker of cluster {control.name} is running",
+            "all its brokers are stopped or were killed",
+            f"kcluster start-broker --all -c {control.name}",
+        )
+    return transport
+
+
+def over_tcp(bootstrap: str, security: ClientSecurity | None = None) -> TcpTransport:
+    """A transport to any Kafka cluster. `bootstrap` is `host:port,host:port`.
+
+    Raises UsageError when none of the addresses accepts a connection."""
+    transport = tcp_transport(bootstrap, security)
+    if not transport.reach():
+        transport.close()
+        raise refused(transport)
+    return transport
+
+
+def _begin_tcp(bootstrap: str, security: ClientSecurity | None) -> TcpTransport:
+    transport = tcp_transport(bootstrap, security)
+    transport.connect()
+    return transport
+
+
+def tcp_transport(bootstrap: str, security: ClientSecurity | None) -> TcpTransport:
+    """Return a transport to any Kafka cluster, which has not connected yet."""
+    addresses = parse_bootstrap(bootstrap)
+    if security is None or not (security.is_encrypted or security.signs_in):
+        return TcpTransport(addresses)
+    from kcluster.client.transport.secure_tcp import SecureTcpTransport  # noqa: PLC0415 - it imports ssl
+
+    return SecureTcpTransport(addresses, security)
+
+
+def refused(transport: TcpTransport) -> UsageError:
+    """The error for a transport that could not connect to any of its bootstrap addresses."""
+    if transport.failure is not None:
+        return transport.failure
+    reasons = dict.fromkeys(transport.why_lost(each) for each in transport.brokers())
+    return NotRunning(
+        f"cannot connect to {transport.bootstrap}",
+        "; ".join(reasons),
+        "kcluster ls, or kcluster up",
+    )
+
+
+def parse_bootstrap(text: str) -> list[tuple[str, int]]:
+    """Split `host:port,host:port`. Raises UsageError for anything else.
+
+    An address may begin with the name of a listener, as in `PLAINTEXT://host:port`. The name has no
+    effect, as in org.apache.kafka.common.utils.Utils.getHost."""
+    addresses = []
+    for item in text.split(","):
+        host, _, port = re.sub(r"^[\w%.-]*://", "", item.strip()).rpartition(":")
+        if not host or "/" in host or not port.isdecimal() or not 0 < int(port) < 65536:
+            raise InvalidInput(
+                f"{item.strip()!r} is not an address",
+                "a bootstrap address is host:port, several are separated by commas",
+                "--bootstrap 127.0.0.1:19092",
+            )
+        addresses.append((host.strip("[]"), int(port)))
+    return addresses

@@ -1,0 +1,65 @@
+"""Looks up the addresses of host names in threads, so that a slow name server blocks no client.
+
+After a failed lookup, the same name is not looked up again for `FORGET_S`.
+"""
+
+from __future__ import annotations
+
+import socket
+import threading
+from collections import deque
+from typing import Final
+
+from kcluster.basics import clock
+from kcluster.client.transport.wakeup import Wakeup
+
+FORGET_S: Final = 1.0
+
+SocketAddress = tuple[int, tuple[object, ...]]
+"""(address family, address), for `socket.socket` and `connect`."""
+
+
+class Lookups:
+    def __init__(self, wakeup: Wakeup) -> None:
+        """`wakeup` is used when `take` has results."""
+        self._wakeup = wakeup
+        self._found: deque[tuple[int, list[SocketAddress]]] = deque()
+        self._unknown: dict[str, float] = {}
+        """Names whose lookup failed, with the monotonic time from which they may be looked up
+        again."""
+
+    def at_once(self, host: str, port: int) -> list[SocketAddress] | None:
+        """The addresses of an IP address or of localhost, which need no name server.
+
+        Returns [] for a name whose lookup has just failed, and None for a name that `start` has to
+        look up."""
+        if clock.monotonic() < self._unknown.get(host, 0.0):
+            return []
+        flags = 0 if host == "localhost" else socket.AI_NUMERICHOST
+        try:
+            return _addresses(host, port, flags)
+        except OSError:
+            return None
+
+    def start(self, key: int, host: str, port: int) -> None:
+        """Begin to look up a name. `take` returns the result together with `key`."""
+
+        def resolve() -> None:
+            try:
+                addresses = _addresses(host, port)
+            except (OSError, UnicodeError):  # UnicodeError: a part of the name is empty or too long
+                addresses = []
+                self._unknown[host] = clock.monotonic() + FORGET_S
+            self._found.append((key, addresses))
+            self._wakeup.wake()
+
+        threading.Thread(target=resolve, name=f"look up {host}", daemon=True).start()
+
+    def take(self) -> list[tuple[int, list[SocketAddress]]]:
+        """(key, addresses) of each lookup that has ended; no addresses when it failed."""
+        return [self._found.popleft() for _ in range(len(self._found))]
+
+
+def _addresses(host: str, port: int, flags: int = 0) -> list[SocketAddress]:
+    found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
+    return [(each[0], each[4]) for each in found]

@@ -1,0 +1,258 @@
+"""Connections over TCP with TLS, authentication, or both.
+
+    accepted --TLS handshake--> encrypted --SaslHandshake, SaslAuthenticate--> requests can be sent
+
+Requests wait until a new connection has taken all these steps. A session can have an end. The next
+request after most of its time then makes the client authenticate again on the same connection
+(KIP-368), and waits for that, while responses to earlier requests still arrive.
+
+When a broker and this client do not accept each other, `wait` raises AuthenticationFailed, as
+Java's client does.
+"""
+
+from __future__ import annotations
+
+import random
+import selectors
+import ssl
+from collections import deque
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import Any, Final, cast
+
+from kcluster.basics import clock
+from kcluster.client.runners.driver import Arrived, Lost
+from kcluster.client.security.access import Access, not_accepted
+from kcluster.client.security.settings import ClientSecurity
+from kcluster.client.transport.tcp import CONNECT_S, Address, Connection, TcpTransport
+from kcluster.client.transport.tls_probe import speaks_tls
+from kcluster.client_core.authentication import CORRELATION_BYTES, OtherMechanism, SaslExchange
+from kcluster.client_core.exchange import broker_of_connection
+from kcluster.client_core.mechanisms import Refused
+from kcluster.errors import RemoteProtocolError, UsageError
+
+SECURE_S: Final = 10.0
+"""How long the TLS handshake and authentication of a connection may take together."""
+
+SESSION_PART: Final = (0.85, 0.95)
+"""The client authenticates again after a part of the session between these two, as Java's does. So
+not all clients do it at the same time."""
+
+
+@dataclass(slots=True)
+class _SecureConnection(Connection):
+    is_shaking_hands: bool = False
+    """The TLS handshake has begun, and is not complete."""
+    wants_to_write: bool = False
+    """The handshake goes on when the socket is writable, not when it is readable."""
+    sign_in: SaslExchange | None = None
+    """Set while the client authenticates, for the first time or again."""
+    held: deque[memoryview] | None = field(default_factory=deque)
+    """Requests that wait for the end of these steps. None when they can be sent."""
+    again_s: float | None = None
+    """The monotonic time from which the client authenticates again before the next request."""
+
+    def requests(self) -> deque[memoryview]:
+        """The requests that were not sent yet, of a connection that is not ready for them."""
+        is_connecting = not self.is_shaking_hands and self.sign_in is None
+        return deque([*(self.unsent if is_connecting else ()), *(self.held or ())])
+
+
+class SecureTcpTransport(TcpTransport):
+    _connection = _SecureConnection
+
+    def __init__(self, bootstrap: Iterable[Address], security: ClientSecurity) -> None:
+        super().__init__(bootstrap)
+        self._access = Access(security)
+        self._silent: Address | None = None
+        """A broker that has closed a connection without TLS before it answered anything."""
+
+    def send(self, broker_id: int, frame: bytes | memoryview) -> bool:
+        connection = cast("_SecureConnection | None", self._open.get(broker_id))
+        if connection is None:
+            return super().send(broker_id, frame)
+        if connection.again_s is not None and clock.monotonic() >= connection.again_s:
+            connection.again_s, connection.held = None, deque()
+            self._begin_authentication(connection, is_first=False)
+        if connection.held is not None:
+            connection.held.append(memoryview(frame))
+            return True
+        return super().send(broker_id, frame)
+
+    def reach(self, timeout_s: float = CONNECT_S + SECURE_S) -> bool:
+        is_reached = super().reach(timeout_s)
+        if not is_reached and self._silent is not None and speaks_tls(self._silent):
+            self._speaks_tls(self._silent)
+        return is_reached
+
+    # --- the steps of a new connection
+
+    def _accepted(self, connection: Connection) -> None:
+        assert isinstance(connection, _SecureConnection)
+        connection.held, connection.unsent = connection.requests(), deque()
+        connection.connecting_until = clock.monotonic() + SECURE_S
+        if self._access.is_encrypted:
+            host, _ = self._addresses[broker_of_connection(connection.broker_id)]
+            connection.socket = self._access.encrypted(connection.socket, host)
+            connection.is_shaking_hands = connection.wants_to_write = True
+        else:
+            self._begin_authentication(connection)
+
+    def _shake_hands(self, connection: _SecureConnection) -> None:
+        try:
+            cast("ssl.SSLSocket", connection.socket).do_handshake()
+        except (ssl.SSLWantReadError, ssl.SSLWantWriteError) as want:
+            connection.wants_to_write = isinstance(want, ssl.SSLWantWriteError)
+            self._watch(connection)
+        except (ssl.SSLEOFError, ConnectionError):
+            # The broker may have failed, so the client tries again.
+            self._break(connection)
+        except OSError as error:
+            self._fail(connection, error)
+        else:
+            connection.is_shaking_hands = False
+            self._begin_authentication(connection)
+            self._flush(connection)
+
+    def _begin_authentication(
+        self, connection: _SecureConnection, *, is_first: bool = True
+    ) -> None:
+        try:
+            sign_in = self._access.sign_in()
+        except UsageError as error:
+            self._fail(connection, error)
+            return
+        if sign_in is None:
+            self._release_requests(connection)
+            return
+        connection.sign_in = sign_in
+        first = sign_in.begin() if is_first else sign_in.begin_again()
+        connection.unsent.append(memoryview(first))
+        if not is_first:
+            self._watch(connection)
+
+    def _continue_authentication(self, connection: _SecureConnection, frame: Any) -> None:
+        assert connection.sign_in is not None
+        try:
+            request = connection.sign_in.answered(frame)
+        except OtherMechanism as other:
+            if self._access.accepts(other):
+                self._reconnect(connection)
+            else:
+                self._fail(connection, other)
+        except (Refused, RemoteProtocolError) as error:
+            self._fail(connection, error)
+        else:
+            if request is not None:
+                connection.unsent.append(memoryview(request))
+            else:
+                if connection.sign_in.lifetime_ms > 0:
+                    part = random.uniform(*SESSION_PART)
+                    lifetime_s = connection.sign_in.lifetime_ms / 1000
+                    connection.again_s = clock.monotonic() + lifetime_s * part
+                self._release_requests(connection)
+            self._flush(connection)
+
+    def _release_requests(self, connection: _SecureConnection) -> None:
+        """Requests can be sent from now on."""
+        assert connection.held is not None
+        connection.unsent.extend(connection.held)
+        connection.sign_in = connection.held = None
+        if connection.connecting_until is not None:
+            super()._accepted(connection)
+
+    def _reconnect(self, connection: _SecureConnection) -> None:
+        """Open another connection to the same broker, because it closes this one."""
+        broker_id, requests = connection.broker_id, connection.requests()
+        self._hang_up(connection)
+        is_begun = self._connect(broker_id)
+        if not is_begun or not all(self.send(broker_id, each) for each in requests):
+            self._report_failed(broker_id)
+
+    def _refused(self, connection: Connection, number: int) -> None:
+        assert isinstance(connection, _SecureConnection)
+        connection.unsent = connection.requests()
+        super()._refused(connection, number)
+
+    def _fail(self, connection: Connection, error: Exception) -> None:
+        """The broker and this client do not accept each other. Another address of the same host
+        would lead to the same broker."""
+        broker_id = broker_of_connection(connection.broker_id)
+        self.failure = not_accepted(self._addresses[broker_id], error, self._access.user)
+        self._why[broker_id] = f"{self.failure.what}: {self.failure.why}"
+        self._hang_up(connection)
+        self._report_failed(connection.broker_id)
+
+    def _break(self, connection: Connection) -> None:
+        problem = getattr(connection.socket, "problem", None)
+        if problem is not None:
+            self._fail(connection, problem)
+        else:
+            super()._break(connection)
+
+    def _suspect(self, connection: Connection) -> None:
+        assert isinstance(connection, _SecureConnection)
+        broker_id = broker_of_connection(connection.broker_id)
+        if connection.is_shaking_hands:
+            self._why[broker_id] += " during the TLS handshake: it may not speak TLS"
+        elif self._access.is_encrypted and not connection.has_versions:
+            self._why[broker_id] += " after the TLS handshake: it may want a client certificate"
+        else:
+            super()._suspect(connection)
+            if not connection.has_versions:
+                self._silent = self._addresses[broker_id]
+
+    # --- bytes
+
+    def _watch(self, connection: Connection) -> None:
+        assert isinstance(connection, _SecureConnection)
+        if connection.is_shaking_hands:
+            is_writing = connection.wants_to_write
+            wanted = selectors.EVENT_WRITE if is_writing else selectors.EVENT_READ
+            self._selector.modify(connection.socket, wanted, connection)
+        else:
+            super()._watch(connection)
+
+    def _write(self, connection: Connection) -> None:
+        assert isinstance(connection, _SecureConnection)
+        if connection.is_shaking_hands:
+            self._shake_hands(connection)
+        elif connection.sign_in is not None:
+            self._flush(connection)
+        else:
+            super()._write(connection)
+
+    def _flush(self, connection: Connection) -> None:
+        if self._is_open(connection):
+            super()._flush(connection)
+
+    def _read(self, connection: Connection, events: list[Arrived | Lost]) -> None:
+        assert isinstance(connection, _SecureConnection)
+        if connection.is_shaking_hands:
+            self._shake_hands(connection)
+            return
+        # What is decrypted already does not make the socket readable.
+        while self._is_open(connection):
+            super()._read(connection, events)
+            if not self._access.is_encrypted or not self._has_more(connection):
+                break
+
+    def _has_more(self, connection: Connection) -> bool:
+        opened = cast("ssl.SSLSocket", connection.socket)
+        return self._is_open(connection) and opened.pending() > 0
+
+    def _cut(self, connection: Connection, events: list[Arrived | Lost]) -> None:
+        assert isinstance(connection, _SecureConnection)
+        if connection.sign_in is None:
+            super()._cut(connection, events)
+            return
+        arrived: list[Arrived | Lost] = []
+        super()._cut(connection, arrived)
+        for event in arrived:
+            if isinstance(event, Lost) or event.frame[:4] != CORRELATION_BYTES:
+                events.append(event)
+            elif self._is_open(connection):
+                self._continue_authentication(connection, event.frame)
+
+    def _is_open(self, connection: Connection) -> bool:
+        return self._open.get(connection.broker_id) is connection

@@ -1,0 +1,480 @@
+"""Sends Kafka requests over TCP, to any Kafka cluster.
+
+The brokers at the bootstrap addresses get negative ids, because their real ids are not known yet.
+These are used until a Metadata response has named the brokers. Requests are pipelined: a broker
+answers the requests of a connection in their order.
+
+Only `wait` and `reach` block. Names are looked up, connections opened and requests sent during
+`wait`. An event loop can watch `fileno` instead, and call `wait(0)` when it is readable.
+
+`secure_tcp` has the subclass for connections with TLS or authentication.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import logging
+import os
+import selectors
+import socket
+from collections import deque
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from kcluster.basics import clock
+from kcluster.basics.model import address_text
+from kcluster.client.runners.driver import LOGGER, Arrived, Lost
+from kcluster.client.transport.lookup import Lookups, SocketAddress
+from kcluster.client.transport.wakeup import Wakeup
+from kcluster.client_core.exchange import broker_of_connection
+from kcluster.client_core.negotiation import CORRELATION
+from kcluster.errors import AuthenticationFailed, ConnectionOptions
+
+CONNECT_S = 2.0
+LOOK_UP_S = 15.0
+"""How long looking up the names of the bootstrap addresses may take."""
+FRAME_BYTES_MAX = 128 << 20
+RECEIVE_BYTES = 1 << 18
+HEAD_BYTES = 4
+
+REFUSALS_MAX = 3
+"""After so many connections that were of no use, the client looks for the reason. Fewer could be
+brokers that have failed at this moment."""
+
+Address = tuple[str, int]
+"""(host, port)"""
+
+BEGUN = frozenset({0, errno.EINPROGRESS, errno.EWOULDBLOCK})
+"""The results of `connect_ex` for a connection that is open, or being opened."""
+
+
+@dataclass(slots=True)
+class Connection:
+    broker_id: int
+    socket: socket.socket
+    others: list[SocketAddress]
+    """Further addresses of the same host, to be tried when this one refuses the connection."""
+    connecting_until: float | None
+    """Monotonic time at which connecting is given up; None once requests can be sent."""
+    unsent: deque[memoryview] = field(default_factory=deque)
+    received: bytearray = field(default_factory=bytearray)
+    """The beginning of a frame that is small, or whose length has not arrived yet."""
+    frame: memoryview | None = None
+    """A buffer for a large frame that is being received."""
+    filled: int = 0
+    """How many bytes of `frame` have been received."""
+    has_versions: bool = False
+    """Whether the broker has answered ApiVersions. Not kept up to date once any broker has answered
+    another request."""
+
+
+class TcpTransport:
+    """The `Transport` to any Kafka cluster. See `driver.Transport` for its methods."""
+
+    is_ours = False
+
+    is_read_only = False
+    """Whether a `Driver` refuses to send a request that changes something."""
+
+    _connection = Connection
+    """The class of connections."""
+
+    def __init__(self, bootstrap: Iterable[Address]) -> None:
+        self._addresses = {-1 - i: address for i, address in enumerate(bootstrap)}
+        self.bootstrap = ",".join(address_text(*address) for address in self._addresses.values())
+        self._is_served = False
+        """Whether a broker has ever answered anything but ApiVersions."""
+        self._refusals = 0
+        """How many connections have ended while `_is_served` was False."""
+        self._untried = set(self._addresses)
+        """Bootstrap addresses to which no connection has failed."""
+        self.is_connected = False
+        """Whether a broker has ever accepted a connection."""
+        self.failure: AuthenticationFailed | None = None
+        """Why a broker and this client do not accept each other. `wait` raises it once, but not
+        before a connection can be used: until then, another bootstrap address may work."""
+        self._open: dict[int, Connection] = {}
+        self._selector = selectors.DefaultSelector()
+        self._connecting = 0
+        self._wakeup = Wakeup()
+        self._selector.register(self._wakeup, selectors.EVENT_READ)
+        self._lookups = Lookups(self._wakeup)
+        self._resolving: dict[int, deque[memoryview]] = {}
+        """Unsent requests to brokers whose names are being looked up, by broker id."""
+        self._why: dict[int, str] = {}
+        """Why the last connection to a broker was lost, by broker id."""
+        self._lost: list[Arrived | Lost] = []
+        self._chunk = bytearray(RECEIVE_BYTES)
+
+    def brokers(self) -> list[int]:
+        return sorted(self._addresses, reverse=True)
+
+    def learn(self, broker_id: int, host: str, port: int) -> None:
+        self._addresses[broker_id] = (host, port)
+
+    def fileno(self) -> int:
+        """A descriptor that is readable when `wait(0)` has something to do.
+
+        Raises AttributeError on systems with neither epoll nor kqueue."""
+        number: int = self._selector.fileno()
+        return number
+
+    def next_deadline_s(self) -> float | None:
+        """The monotonic time at which `wait` has to be called even if nothing arrives."""
+        if not self._connecting:
+            return None
+        return min(filter(None, (each.connecting_until for each in self._open.values())))
+
+    def connect(self) -> None:
+        """Begin to connect to all bootstrap addresses."""
+        for broker_id in self.brokers():
+            if not self._connect(broker_id):
+                self._untried.discard(broker_id)
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether connecting to each bootstrap address has failed, and no broker was ever
+        reached."""
+        return not self.is_connected and not self._untried
+
+    def reach(self, timeout_s: float = CONNECT_S) -> bool:
+        """Wait until one of the bootstrap addresses accepts a connection. False when none does."""
+        deadline = clock.monotonic() + timeout_s
+        names_until = clock.monotonic() + LOOK_UP_S
+        has_warned = is_over = False
+        self.connect()
+        while not (self.is_connected or self.is_refused or is_over):
+            now = clock.monotonic()
+            # Other threads may have kept this one from running for the whole time, so it looks at
+            # the sockets once more when the time is over.
+            is_over = now >= (names_until if self._resolving else deadline)
+            if now >= deadline and not (is_over or has_warned):
+                has_warned = True
+                names = ", ".join(self._addresses[each][0] for each in self._resolving)
+                logging.getLogger(LOGGER).warning(
+                    "still waiting: the name server has not answered for %s", names
+                )
+            is_resolving = bool(self._resolving)
+            # If this raises, one address has refused this client, and another has accepted it.
+            with contextlib.suppress(AuthenticationFailed):
+                self.wait(0 if is_over else int(timeout_s * 1000 / 4))
+            if is_resolving and not self._resolving:
+                deadline = clock.monotonic() + timeout_s
+        self._lost = []
+        return self.is_connected
+
+    def why_lost(self, broker_id: int) -> str:
+        broker_id = broker_of_connection(broker_id)
+        if any(broker_of_connection(each) == broker_id for each in self._resolving):
+            return f"the name server has not answered for {self._addresses[broker_id][0]}"
+        return self._why.get(broker_id, "")
+
+    def send(self, broker_id: int, frame: bytes | memoryview) -> bool:
+        connection = self._open.get(broker_id)
+        if connection is None:
+            if broker_id not in self._resolving and not self._connect(broker_id):
+                return False
+            if broker_id in self._resolving:
+                self._resolving[broker_id].append(memoryview(frame))
+                return True
+            connection = self._open[broker_id]
+        if connection.unsent or connection.connecting_until is not None:
+            connection.unsent.append(memoryview(frame))
+            return True
+        try:
+            sent = connection.socket.send(frame)
+        except BlockingIOError:
+            sent = 0
+        except OSError as error:
+            self._note_loss(broker_id, error.errno or 0)
+            self._hang_up(connection)
+            return False
+        if sent < len(frame):
+            connection.unsent.append(memoryview(frame)[sent:])
+            self._watch(connection)
+        return True
+
+    def hang_up(self, broker_id: int) -> None:
+        self._resolving.pop(broker_id, None)
+        connection = self._open.get(broker_id)
+        if connection is not None:
+            self._hang_up(connection)
+
+    def wait(self, timeout_ms: int) -> list[Arrived | Lost]:
+        events, self._lost = self._lost, []
+        timeout_s = 0.0 if events else timeout_ms / 1000
+        due = self.next_deadline_s()
+        if due is not None:
+            timeout_s = max(0.0, min(timeout_s, due - clock.monotonic()))
+        for key, mask in self._selector.select(timeout_s):
+            connection: Connection | None = key.data
+            if connection is None:
+                self._wakeup.clear()
+                self._connect_resolved()
+                continue
+            if mask & selectors.EVENT_WRITE:
+                self._write(connection)
+            if mask & selectors.EVENT_READ:
+                self._read(connection, events)
+        if due is not None:
+            now = clock.monotonic()
+            for connection in list(self._open.values()):
+                if connection.connecting_until is not None and now >= connection.connecting_until:
+                    self._refused(connection, errno.ETIMEDOUT)
+        if self._lost:
+            events += self._lost
+            self._lost = []
+        if self.failure is not None and self.is_connected:
+            problem, self.failure = self.failure, None
+            self._lost = events
+            raise problem
+        return events
+
+    def wake(self) -> None:
+        self._wakeup.wake()
+
+    def close(self) -> None:
+        for connection in list(self._open.values()):
+            self._hang_up(connection)
+        self._selector.close()
+        self._wakeup.close()
+
+    def abandon(self) -> None:
+        # Parent and child share one epoll, so `unregister` would end the parent's watch, too.
+        self._selector.close()
+        for connection in list(self._open.values()):
+            connection.socket.close()
+        self._wakeup.close()
+
+    # --- connecting
+
+    def _connect(self, broker_id: int) -> bool:
+        """Begin to connect to a broker, or to look up its host name.
+
+        Returns False when its address is not known or refuses the connection at once."""
+        address = self._addresses.get(broker_of_connection(broker_id))
+        if address is None:
+            return False
+        found = self._lookups.at_once(*address)
+        if found is None:
+            self._resolving[broker_id] = deque()
+            self._lookups.start(broker_id, *address)
+            return True
+        return self._try_addresses(broker_id, found, deque())
+
+    def _connect_resolved(self) -> None:
+        """Connect to the brokers whose names have been looked up."""
+        for broker_id, found in self._lookups.take():
+            unsent = self._resolving.pop(broker_id, None)
+            if unsent is not None and not self._try_addresses(broker_id, found, unsent):
+                self._report_failed(broker_id)
+
+    def _note_loss(self, broker_id: int, number: int) -> None:
+        """Remember why a broker was lost. `number` is an errno, or 0 when it closed the
+        connection."""
+        host, port = self._addresses[broker_of_connection(broker_id)]
+        at = address_text(host, port)
+        match number:
+            case errno.ECONNREFUSED:
+                why = f"{at} refused the connection"
+            case errno.ETIMEDOUT:
+                why = f"{at} did not accept the connection in time"
+            case 0 | errno.ECONNRESET | errno.EPIPE:
+                why = f"{at} closed the connection"
+            case _:
+                why = f"{at}: {os.strerror(number)}"
+        self._why[broker_of_connection(broker_id)] = why
+
+    def _try_addresses(
+        self, broker_id: int, addresses: list[SocketAddress], unsent: deque[memoryview]
+    ) -> bool:
+        """Begin to connect to the first of these addresses that does not refuse at once. `unsent`
+        are the requests to send then. Returns False when there is no such address."""
+        if not addresses:
+            host = self._addresses[broker_of_connection(broker_id)][0]
+            self._why[broker_of_connection(broker_id)] = f"the name {host} cannot be resolved"
+        for number, (family, address) in enumerate(addresses):
+            opened = socket.socket(family, socket.SOCK_STREAM)
+            opened.setblocking(False)
+            opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            refusal = opened.connect_ex(address)
+            if refusal in BEGUN:
+                until = clock.monotonic() + CONNECT_S
+                others = addresses[number + 1 :]
+                connection = self._connection(broker_id, opened, others, until, unsent)
+                self._open[broker_id] = connection
+                self._connecting += 1
+                self._selector.register(opened, selectors.EVENT_WRITE, connection)
+                return True
+            self._note_loss(broker_id, refusal)
+            opened.close()
+        return False
+
+    def _refused(self, connection: Connection, number: int) -> None:
+        """A connection could not be opened: try the host's next address, or report the broker as
+        lost."""
+        unsent = connection.unsent
+        self._hang_up(connection)
+        self._note_loss(connection.broker_id, number)
+        if not connection.others or not self._try_addresses(
+            connection.broker_id, connection.others, unsent
+        ):
+            self._report_failed(connection.broker_id)
+
+    def _report_failed(self, broker_id: int) -> None:
+        """Report that no connection to this broker could be opened."""
+        self._untried.discard(broker_id)
+        self._lost.append(Lost(broker_id))
+
+    def _hang_up(self, connection: Connection) -> None:
+        if self._open.get(connection.broker_id) is not connection:
+            return
+        del self._open[connection.broker_id]
+        if connection.connecting_until is not None:
+            self._connecting -= 1
+        with contextlib.suppress(OSError, KeyError, ValueError):
+            self._selector.unregister(connection.socket)
+        with contextlib.suppress(OSError):
+            connection.socket.close()
+
+    def _break(self, connection: Connection) -> None:
+        self._note_loss(connection.broker_id, 0)
+        if not self._is_served:
+            self._suspect(connection)
+        if connection.connecting_until is not None:
+            self._untried.discard(connection.broker_id)
+        self._hang_up(connection)
+        self._lost.append(Lost(connection.broker_id))
+
+    def _suspect(self, connection: Connection) -> None:
+        """The connection has ended before any broker was of use. Find out whether it expects TLS or
+        authentication."""
+        broker_id = broker_of_connection(connection.broker_id)
+        address = self._addresses[broker_id]
+        self._refusals += 1
+        if not connection.has_versions:
+            self._why[broker_id] += " without an answer: it may expect TLS"
+            if self._refusals == REFUSALS_MAX:
+                from kcluster.client.transport.tls_probe import probe  # noqa: PLC0415 - it imports ssl
+
+                probe(address, lambda: self._speaks_tls(address))
+            return
+        # Apache Kafka answers ApiVersions before authentication, and then expects that.
+        self._why[broker_id] += " after ApiVersions: clients may have to sign in"
+        if self._refusals >= REFUSALS_MAX:
+            self.failure = AuthenticationFailed(
+                f"{address_text(*address)} serves only clients that sign in",
+                "it closes the connection after ApiVersions",
+                ConnectionOptions(
+                    "--user NAME --password-file FILE; a properties file needs"
+                    " security.protocol=SASL_SSL or SASL_PLAINTEXT"
+                ),
+            )
+
+    def _speaks_tls(self, address: Address) -> None:
+        """Note that this address speaks TLS. The thread of the probe calls this."""
+        self.failure = AuthenticationFailed(
+            f"{address_text(*address)} speaks TLS",
+            "this client does not",
+            ConnectionOptions(
+                "--tls --ca FILE; a properties file needs security.protocol=SSL or SASL_SSL"
+            ),
+        )
+        self._wakeup.wake()
+
+    def _watch(self, connection: Connection) -> None:
+        wanted = selectors.EVENT_READ
+        if connection.unsent:
+            wanted |= selectors.EVENT_WRITE
+        self._selector.modify(connection.socket, wanted, connection)
+
+    # --- bytes
+
+    def _write(self, connection: Connection) -> None:
+        """The socket is writable: a new connection is open or was refused, or an open one can take
+        more bytes."""
+        if connection.connecting_until is not None:
+            refusal = connection.socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+            if refusal:
+                self._refused(connection, refusal)
+                return
+            self._accepted(connection)
+        self._flush(connection)
+
+    def _accepted(self, connection: Connection) -> None:
+        """The broker has accepted the connection."""
+        connection.connecting_until = None
+        self._connecting -= 1
+        self.is_connected = True
+
+    def _flush(self, connection: Connection) -> None:
+        unsent = connection.unsent
+        while unsent:
+            try:
+                sent = connection.socket.send(unsent[0])
+            except BlockingIOError:
+                break
+            except OSError:
+                self._break(connection)
+                return
+            if sent < len(unsent[0]):
+                unsent[0] = unsent[0][sent:]
+                break
+            unsent.popleft()
+        self._watch(connection)
+
+    def _read(self, connection: Connection, events: list[Arrived | Lost]) -> None:
+        frame = connection.frame
+        try:
+            if frame is not None:
+                count = connection.socket.recv_into(frame[connection.filled :])
+            else:
+                count = connection.socket.recv_into(self._chunk)
+        except BlockingIOError:
+            return
+        except OSError:
+            count = 0
+        if not count:
+            self._break(connection)
+        elif frame is None:
+            connection.received += memoryview(self._chunk)[:count]
+            self._cut(connection, events)
+        else:
+            connection.filled += count
+            if connection.filled == len(frame):
+                events.append(Arrived(connection.broker_id, frame))
+                connection.frame = None
+
+    def _cut(self, connection: Connection, events: list[Arrived | Lost]) -> None:
+        """Report the complete frames in `received`. An incomplete large frame is moved to a buffer
+        of its own size, so that its remaining bytes are received without copying."""
+        received, position = connection.received, 0
+        while len(received) - position >= HEAD_BYTES:
+            begin = position + HEAD_BYTES
+            size = int.from_bytes(received[position:begin], "big", signed=True)
+            if not 0 < size <= FRAME_BYTES_MAX:
+                self._break(connection)
+                return
+            have = len(received) - begin
+            if have < size:
+                if size > RECEIVE_BYTES:
+                    buffer = bytearray(size)
+                    buffer[:have] = memoryview(received)[begin:]
+                    connection.frame, connection.filled = memoryview(buffer), have
+                    position = len(received)
+                break
+            position = begin + size
+            events.append(Arrived(connection.broker_id, bytes(received[begin:position])))
+        connection.received = received[position:]
+        if not self._is_served and position:
+            self._learn_service(connection, events)
+
+    def _learn_service(self, connection: Connection, events: list[Arrived | Lost]) -> None:
+        """Remember whether the broker has answered ApiVersions or anything else."""
+        self._is_served = connection.frame is not None
+        for event in events:
+            if isinstance(event, Arrived) and event.broker_id == connection.broker_id:
+                correlation = int.from_bytes(event.frame[:4], "big", signed=True)
+                connection.has_versions |= correlation == CORRELATION
+                self._is_served |= correlation > CORRELATION

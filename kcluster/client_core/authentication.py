@@ -1,0 +1,129 @@
+"""Authenticates at a broker with SASL: which requests a new connection sends before all others.
+
+    SaslExchange.begin()          the first request frame
+    SaslExchange.answered(frame)  the next one, or None when the client is authenticated
+
+ApiVersions tells which version of SaslAuthenticate the broker has. SaslHandshake names the
+mechanism, and SaslAuthenticate carries its tokens. A session may have an end. Before it, the client
+authenticates once more on the same connection (KIP-368), while responses to earlier requests may
+still arrive. It tells them from those of authentication by the correlation id.
+
+Sources: KIP-43, KIP-152, KIP-368; org.apache.kafka.common.security.authenticator.
+SaslClientAuthenticator.
+"""
+
+from __future__ import annotations
+
+import struct
+from typing import Final, TypeVar
+
+from kcluster.client_core.credentials import PLAIN, WITH_PASSWORD, Credentials
+from kcluster.client_core.mechanisms import Refused, Tokens, tokens
+from kcluster.errors import ErrorCode, RemoteProtocolError, error_name
+from kcluster.wire.codec.frame import SIZE
+from kcluster.wire.codec.message import Message, decode, encode
+from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from kcluster.wire.messages.sasl_authenticate import (
+    SaslAuthenticateRequest,
+    SaslAuthenticateResponse,
+)
+from kcluster.wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
+
+M = TypeVar("M", bound=Message)
+
+CORRELATION: Final = -1
+"""The correlation id of all requests of authentication. Those of other requests are not
+negative."""
+CORRELATION_BYTES: Final = CORRELATION.to_bytes(4, "big", signed=True)
+
+_HEAD: Final = struct.Struct(">hhih")
+"""API key, version, correlation id, and the length of the client id."""
+
+HANDSHAKE_VERSION: Final = 1
+AUTHENTICATE_VERSION: Final = 1
+"""Version 2 only has another encoding."""
+
+NO_SASL: Final = "nobody can sign in at this port"
+
+
+class OtherMechanism(Refused):
+    """The broker does not have this mechanism, and closes the connection."""
+
+    def __init__(self, wanted: str, offered: list[str]) -> None:
+        others = ", ".join(offered) or "no mechanism"
+        super().__init__(f"the broker does not have {wanted}; it offers {others}")
+        self.wanted = wanted
+        self.offered = offered
+
+
+class SaslExchange:
+    def __init__(self, credentials: Credentials, nonce: str, client_id: str) -> None:
+        """`nonce`: random text, for each authentication another one."""
+        self._credentials = credentials
+        self._client_id = client_id.encode()
+        self._tokens: Tokens = tokens(credentials, nonce)
+        self._request: type[Message] = ApiVersionsRequest
+        """The kind of the last request."""
+        self._version = AUTHENTICATE_VERSION
+        self.lifetime_ms = 0
+        """The client has to authenticate again after this time; 0 if it never has to."""
+
+    def begin(self) -> bytes:
+        return self._frame(ApiVersionsRequest(), 0)
+
+    def begin_again(self) -> bytes:
+        """The first frame on a connection that is authenticated already."""
+        return self._frame(
+            SaslHandshakeRequest(mechanism=self._credentials.mechanism), HANDSHAKE_VERSION
+        )
+
+    def answered(self, frame: bytes | memoryview) -> bytes | None:
+        """Take a response, without its length. Raises Refused, OtherMechanism or
+        RemoteProtocolError."""
+        if self._request is ApiVersionsRequest:
+            versions = _read(ApiVersionsResponse, frame, 0)
+            served = {each.api_key: each.max_version for each in versions.api_keys}
+            if SaslAuthenticateRequest.KEY not in served:
+                raise Refused(NO_SASL)
+            self._version = min(served[SaslAuthenticateRequest.KEY], AUTHENTICATE_VERSION)
+            return self.begin_again()
+        if self._request is SaslHandshakeRequest:
+            chosen = _read(SaslHandshakeResponse, frame, HANDSHAKE_VERSION)
+            if chosen.error_code == ErrorCode.UNSUPPORTED_SASL_MECHANISM:
+                raise OtherMechanism(self._credentials.mechanism, chosen.mechanisms)
+            if chosen.error_code:
+                # A listener without SASL answers ILLEGAL_SASL_STATE.
+                is_without = chosen.error_code == ErrorCode.ILLEGAL_SASL_STATE
+                raise Refused(NO_SASL if is_without else error_name(chosen.error_code))
+            return self._authenticate(next(self._tokens))
+        reply = _read(SaslAuthenticateResponse, frame, self._version)
+        if reply.error_code:
+            raise Refused(reply.error_message or error_name(reply.error_code))
+        try:
+            return self._authenticate(self._tokens.send(reply.auth_bytes))
+        except StopIteration:
+            self.lifetime_ms = reply.session_lifetime_ms
+            return None
+
+    def _authenticate(self, token: bytes) -> bytes:
+        return self._frame(SaslAuthenticateRequest(auth_bytes=token), self._version)
+
+    def _frame(self, request: Message, version: int) -> bytes:
+        self._request = type(request)
+        body = encode(request, version)
+        name = self._client_id
+        head = _HEAD.pack(request.KEY, version, CORRELATION, len(name)) + name
+        return SIZE.pack(len(head) + len(body)) + head + body
+
+
+def choose(offered: list[str], *, is_encrypted: bool) -> str:
+    """The mechanism for a user with a password; "" if there is none. PLAIN sends the password
+    itself, so it is only chosen when the connection is encrypted."""
+    wanted = [each for each in WITH_PASSWORD if each != PLAIN or is_encrypted]
+    return next((each for each in wanted if each in offered), "")
+
+
+def _read(response: type[M], frame: bytes | memoryview, version: int) -> M:
+    if frame[:4] != CORRELATION_BYTES:
+        raise RemoteProtocolError("the answer belongs to another request")
+    return decode(response, frame, version, len(CORRELATION_BYTES))

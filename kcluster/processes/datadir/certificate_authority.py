@@ -1,0 +1,205 @@
+"""Makes the keys and certificates of a cluster with TLS. `certificates.py` says which there are.
+
+All keys are of the curve P-256, whose handshakes take a third of the processor time that those of
+RSA take. Run with the arguments `DIRECTORY "ADDRESS..." HOST...`, this module makes a good
+certificate for brokers that listen on these addresses.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import datetime
+import ipaddress
+import socket
+import sys
+import threading
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    load_pem_private_key,
+)
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+from kcluster.processes.datadir.certificates import DESCRIPTION, BrokerCertificate
+from kcluster.processes.datadir.small_files import write_secret
+from kcluster.wire.certificate_names import subject_of
+
+OTHER_HOST: Final = "broker.example.com"
+"""The only host in a certificate of the kind `wrong-host`."""
+
+CA_DAYS: Final = 7300
+DAYS: Final = 825
+"""Apple's systems accept no certificate of a server that is valid for longer."""
+
+LOOKUP_S: Final = 0.1
+"""How long the lookup of this machine's name may take. A slower one leaves the name out."""
+
+_DAY: Final = datetime.timedelta(days=1)
+_REMAINING: Final = (DAYS - 1) * _DAY - datetime.timedelta(seconds=1)
+"""The time until a new certificate ends. It begins a day before it is made, and its last second
+counts, too (RFC 5280, section 4.1.2.5)."""
+
+Issued = tuple[x509.Certificate, ec.EllipticCurvePrivateKey]
+"""A certificate and its private key."""
+
+
+def issue_for_brokers(
+    directory: Path, hosts: Sequence[str], kind: str = "good", *, addresses: Sequence[str] = ()
+) -> None:
+    """Replace the certificate of the brokers by one of this kind (`certificates.KINDS`). Also makes
+    the CA if there is none. The name of this machine is added to `hosts` if it leads to one of the
+    `addresses` on which brokers listen."""
+    end = _now() + _REMAINING
+    if kind == "expired":
+        end = _now() - _DAY
+    if kind == "wrong-host":
+        hosts = [OTHER_HOST]
+    elif addresses and (name := socket.gethostname()) not in hosts and _leads_to(name, addresses):
+        hosts = [*hosts, name]
+    ca = _new_ca("another CA") if kind == "other-ca" else _ca(directory)
+    san = x509.SubjectAlternativeName([_general_name(host) for host in hosts])
+    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "kcluster broker")])
+    certificate, key = _signed(ca, subject, end, ExtendedKeyUsageOID.SERVER_AUTH, san)
+    issued = BrokerCertificate(kind, list(hosts), int(end.timestamp()))
+    text = DESCRIPTION + msgspec.json.encode(issued) + b"\n"
+    pem = certificate.public_bytes(Encoding.PEM)
+    # One file for all, because brokers may read it at any time.
+    write_secret(directory / "broker.pem", text + pem + _pem_of(key))
+
+
+def _leads_to(name: str, addresses: Sequence[str]) -> bool:
+    """The lookup runs in a thread, because `getaddrinfo` has no timeout."""
+    found: list[str] = []
+
+    def look_up() -> None:
+        with contextlib.suppress(OSError, UnicodeError):
+            found.extend(str(each[4][0]) for each in socket.getaddrinfo(name, None))
+
+    if name.isascii():  # certificates have no other names
+        thread = threading.Thread(target=look_up, daemon=True)
+        thread.start()
+        thread.join(LOOKUP_S)
+    return any(address in found for address in addresses)
+
+
+def issue_for_client(directory: Path, user: str, path: Path) -> str:
+    """Write a certificate and its key to one file, and return its subject. `user` is the whole
+    subject, such as `CN=alice,OU=Dev`, or only its common name. Raises ValueError when it can be
+    neither."""
+    if "=" in user:
+        name = x509.Name.from_rfc4514_string(user)
+    else:
+        name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, user)])
+    end = _now() + _REMAINING
+    certificate, key = _signed(_ca(directory), name, end, ExtendedKeyUsageOID.CLIENT_AUTH)
+    write_secret(path, certificate.public_bytes(Encoding.PEM) + _pem_of(key))
+    return subject_of(certificate.public_bytes(Encoding.DER))
+
+
+def _ca(directory: Path) -> Issued:
+    """The CA of the cluster."""
+    with contextlib.suppress(FileNotFoundError):
+        own_key = load_pem_private_key((directory / "ca.key").read_bytes(), None)
+        assert isinstance(own_key, ec.EllipticCurvePrivateKey)
+        return x509.load_pem_x509_certificate((directory / "ca.pem").read_bytes()), own_key
+    certificate, key = _new_ca(f"kcluster {directory.parent.name}")
+    write_secret(directory / "ca.key", _pem_of(key))
+    write_secret(directory / "ca.pem", certificate.public_bytes(Encoding.PEM))
+    return certificate, key
+
+
+def _new_ca(name: str) -> Issued:
+    key = ec.generate_private_key(ec.SECP256R1())
+    # A name has at most 64 characters (RFC 5280, ub-common-name).
+    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name[:64])])
+    builder = _builder(subject, subject, key, key, _now() + CA_DAYS * _DAY)
+    builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+    builder = builder.add_extension(_usage(is_ca=True), critical=True)
+    return builder.sign(key, SHA256()), key
+
+
+def _signed(
+    ca: Issued,
+    subject: x509.Name,
+    end: datetime.datetime,
+    purpose: x509.ObjectIdentifier,
+    *extensions: x509.ExtensionType,
+) -> Issued:
+    ca_certificate, ca_key = ca
+    key = ec.generate_private_key(ec.SECP256R1())
+    builder = _builder(subject, ca_certificate.subject, key, ca_key, end)
+    builder = builder.add_extension(
+        x509.BasicConstraints(ca=False, path_length=None), critical=True
+    )
+    builder = builder.add_extension(_usage(is_ca=False), critical=True)
+    for extension in (x509.ExtendedKeyUsage([purpose]), *extensions):
+        builder = builder.add_extension(extension, critical=False)
+    return builder.sign(ca_key, SHA256()), key
+
+
+def _builder(
+    subject: x509.Name,
+    issuer: x509.Name,
+    key: ec.EllipticCurvePrivateKey,
+    issuer_key: ec.EllipticCurvePrivateKey,
+    end: datetime.datetime,
+) -> x509.CertificateBuilder:
+    """What every certificate has. Python 3.13 refuses those without key identifiers
+    (ssl.VERIFY_X509_STRICT)."""
+    return (
+        x509.CertificateBuilder()
+        .subject_name(subject)
+        .issuer_name(issuer)
+        .public_key(key.public_key())
+        .serial_number(x509.random_serial_number())
+        # The clocks of virtual machines and containers may be late.
+        .not_valid_before(min(_now(), end) - _DAY)
+        .not_valid_after(end)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        .add_extension(
+            x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key.public_key()),
+            critical=False,
+        )
+    )
+
+
+def _usage(*, is_ca: bool) -> x509.KeyUsage:
+    return x509.KeyUsage(
+        digital_signature=True,
+        key_cert_sign=is_ca,
+        crl_sign=is_ca,
+        content_commitment=False,
+        key_encipherment=False,
+        data_encipherment=False,
+        key_agreement=False,
+        encipher_only=False,
+        decipher_only=False,
+    )
+
+
+def _general_name(host: str) -> x509.GeneralName:
+    try:
+        return x509.IPAddress(ipaddress.ip_address(host))
+    except ValueError:
+        return x509.DNSName(host)
+
+
+def _pem_of(key: ec.EllipticCurvePrivateKey) -> bytes:
+    return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+
+
+def _now() -> datetime.datetime:
+    return datetime.datetime.now(datetime.UTC)
+
+
+if __name__ == "__main__":
+    issue_for_brokers(Path(sys.argv[1]), sys.argv[3:], addresses=sys.argv[2].split())

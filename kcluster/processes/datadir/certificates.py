@@ -1,0 +1,135 @@
+"""The certificates of a cluster with TLS.
+
+    ca.pem, ca.key        the certificate authority (CA) that clients trust
+    broker.pem            the certificate of all brokers, signed by that CA, and its key
+    clients/<user>.pem    a certificate with which a client says who it is, and its key
+
+They lie in the directory `security` of the cluster, which only its owner may read. Brokers read
+their certificate again for new connections (`world/tcp/handshakes.py`). So it can be replaced while
+they run, also by one that clients must refuse. Users can put a certificate of their own there, with
+its key in the same file or in broker.key.
+
+`issuing.py` makes them, with the package `cryptography`. That happens in a process of its own,
+because the import takes 140 ms and much memory.
+"""
+
+from __future__ import annotations
+
+import datetime
+import socket
+import subprocess
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from kcluster.basics import interpreter
+from kcluster.errors import UsageError
+from kcluster.supervisor_client.listeners import WILDCARDS
+
+if TYPE_CHECKING:
+    from kcluster.supervisor_client.find import ClusterFile
+
+KINDS: Final = {
+    "good": "a certificate that clients accept",
+    "expired": "a certificate that was valid until yesterday",
+    "wrong-host": "a certificate for another host",
+    "other-ca": "a certificate of a CA that clients do not know",
+}
+"""What the brokers of a cluster can show. All but the first are for tests of clients."""
+
+COMMON_NAMES: Final = (
+    "localhost", "127.0.0.1", "::1",
+    "host.docker.internal", "host.containers.internal",  # this machine, for its containers
+)  # fmt: skip
+"""Hosts that are in every good certificate."""
+
+RENEWED_DAYS: Final = 90
+"""A certificate that expires within this time is replaced at the next start of the cluster."""
+
+ISSUER: Final = "kcluster.processes.datadir.certificate_authority"
+
+
+DESCRIPTION: Final = b"kcluster: "
+"""Begins the first line of broker.pem, which has a `BrokerCertificate` as JSON. Programs ignore
+text before a certificate (RFC 7468, section 2)."""
+
+
+class BrokerCertificate(msgspec.Struct, frozen=True):
+    """Describes broker.pem, because reading a certificate needs `cryptography`. A certificate of
+    the user has no description, and is never replaced."""
+
+    kind: str
+    """One of `KINDS`."""
+    hosts: list[str]
+    expires_s: int
+    """In seconds since 1970."""
+
+    def is_good_for(self, hosts: Sequence[str]) -> bool:
+        renewed_at = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=RENEWED_DAYS)
+        return (
+            self.kind == "good"
+            and set(self.hosts).issuperset(hosts)
+            and self.expires_s > renewed_at.timestamp()
+        )
+
+
+def current(directory: Path) -> BrokerCertificate | None:
+    """The description of the present certificate. None when there is none, or when the certificate
+    is the user's own."""
+    try:
+        first, _, _ = (directory / "broker.pem").read_bytes().partition(b"\n")
+        return msgspec.json.decode(first.removeprefix(DESCRIPTION), type=BrokerCertificate)
+    except (FileNotFoundError, msgspec.MsgspecError):
+        return None
+
+
+def hosts_of(cluster: ClusterFile) -> list[str]:
+    """The hosts and addresses by which clients may know the brokers of this cluster."""
+    from kcluster.processes.network.listeners import own_addresses  # noqa: PLC0415 - slows the issuer down
+
+    hosts = dict.fromkeys(COMMON_NAMES)
+    for host in (
+        *cluster.hosts,
+        *cluster.bridges,
+        cluster.advertise,
+        *(name for other in cluster.listeners for name in (other.host, other.advertise)),
+    ):
+        if host in WILDCARDS:
+            hosts |= dict.fromkeys([*own_addresses(), socket.gethostname()])
+        elif host:
+            hosts[host.partition("%")[0]] = None
+    return list(hosts)
+
+
+def addresses_of(cluster: ClusterFile) -> list[str]:
+    """The addresses on which the brokers of this cluster listen."""
+    from kcluster.processes.network.listeners import binds  # noqa: PLC0415 - slows the issuer down
+
+    first = [bind.host for bind in binds(cluster, 0)]
+    return list(dict.fromkeys([*first, *(other.host for other in cluster.listeners)]))
+
+
+def prepare(directory: Path, hosts: Sequence[str], addresses: Sequence[str] = ()) -> None:
+    """Let the brokers of a cluster that starts have a good certificate for these hosts. For
+    `addresses`, see `certificate_authority.issue_for_brokers`.
+
+    Nothing happens when they have one, or one of the user's own. Raises UsageError when a
+    certificate cannot be made."""
+    now = current(directory)
+    if (directory / "broker.pem").exists() and (now is None or now.is_good_for(hosts)):
+        return
+    made = subprocess.run(
+        interpreter.command(ISSUER, str(directory), " ".join(addresses), *hosts),
+        env=interpreter.environment(),
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    if made.returncode:
+        reason = (made.stderr.strip() or f"exit code {made.returncode}").splitlines()[-1]
+        raise UsageError(
+            "the certificates of the cluster cannot be made", reason, "kcluster doctor"
+        )

@@ -1,0 +1,149 @@
+"""The journal of events: lines of JSON in files of limited size.
+
+    events.jsonl              new events are appended here; when it is full, it replaces
+    events.1.jsonl            which has the events before
+    process-events.jsonl      a second copy of the events of LASTING_TYPES, and
+    process-events.1.jsonl    its older part
+
+One crash in a cluster with thousands of partitions fills the first two files with events about
+partitions. The other two then still say which processes have ended, and why.
+
+The files are not synced, because nothing depends on them. A line that a crash has cut short is
+skipped when the journal is read.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import os
+from collections import deque
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import msgspec
+
+from kcluster.wire.bus.events import LASTING_TYPES, ClusterEvent, from_line, to_line
+
+FILES = ("events.1.jsonl", "events.jsonl")
+"""The older one first."""
+
+FILE_BYTES = 8 << 20
+
+LASTING_FILES = ("process-events.1.jsonl", "process-events.jsonl")
+LASTING_FILE_BYTES = 1 << 20
+
+TAIL_BYTES = 256 << 10
+"""The end of a file that is searched for the last events. Longer than any line."""
+
+
+class Journal:
+    """Appends events. Use `read_events` or `last_events` to read them."""
+
+    def __init__(self, directory: Path, first_id: int, *, file_bytes: int = FILE_BYTES) -> None:
+        """`first_id` is the number at which the broker ids of the cluster begin."""
+        self._first_id = first_id
+        self.next_seq = 1 + max((event.seq for event in last_events(directory, 1)), default=0)
+        self._all = _FilePair(directory, FILES, file_bytes)
+        self._lasting = _FilePair(directory, LASTING_FILES, min(file_bytes, LASTING_FILE_BYTES))
+
+    def append(self, events: Sequence[ClusterEvent]) -> None:
+        self._all.append(b"".join(to_line(event, self._first_id) for event in events))
+        for event in events:
+            if event.type in LASTING_TYPES:
+                self._lasting.append(to_line(event, self._first_id))
+
+    def close(self) -> None:
+        self._all.close()
+        self._lasting.close()
+
+
+class _FilePair:
+    """A file to which lines are appended. When it is full, it replaces the older file."""
+
+    def __init__(self, directory: Path, names: tuple[str, str], file_bytes: int) -> None:
+        self._older, self._path = (directory / name for name in names)
+        self._file_bytes = file_bytes
+        self._open()
+        if self._size and os.pread(self._fd, 1, self._size - 1) != b"\n":  # a line was cut short
+            os.write(self._fd, b"\n")
+
+    def append(self, data: bytes) -> None:
+        if self._size and self._size + len(data) > self._file_bytes:
+            self._rotate()
+        try:
+            self._size += os.write(self._fd, data)
+        except OSError:
+            # A full disk must not stop the supervisor.
+            return
+
+    def close(self) -> None:
+        os.close(self._fd)
+
+    def _open(self) -> None:
+        flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC
+        self._fd = os.open(self._path, flags, 0o644)
+        self._size = os.fstat(self._fd).st_size
+
+    def _rotate(self) -> None:
+        try:
+            self._path.replace(self._older)
+            os.close(self._fd)
+            self._open()
+        except OSError:
+            self._size = 0
+
+
+def last_events(directory: Path, count: int) -> list[ClusterEvent]:
+    """At most `count` events from the end of the journal, oldest first. Reads only the ends of the
+    files, so that a start is fast."""
+    events: deque[ClusterEvent] = deque()
+    for name in reversed(FILES):
+        try:
+            with (directory / name).open("rb") as file:
+                start = max(0, file.seek(0, os.SEEK_END) - TAIL_BYTES)
+                file.seek(start)
+                lines = file.read().splitlines()
+        except FileNotFoundError:
+            continue
+        for line in reversed(lines):
+            if len(events) == count:
+                break
+            with contextlib.suppress(msgspec.DecodeError):
+                events.appendleft(from_line(line))
+        if events and (start or len(events) == count):
+            break  # events of the older file would leave a gap
+    return list(events)
+
+
+def read_events(directory: Path) -> Iterator[ClusterEvent]:
+    """All events in the journal, oldest first. Of the oldest time, it may have only those of
+    LASTING_TYPES: see `first_after_loss`."""
+    recent = _read(directory, FILES)
+    first = next(recent, None)
+    if first is not None:
+        lasting = _read(directory, LASTING_FILES)
+        yield from itertools.takewhile(lambda event: event.seq < first.seq, lasting)
+        yield first
+        yield from recent
+
+
+def stored_groups(directory: Path) -> set[str]:
+    """The names of the groups that events are about. Other events are not decoded."""
+    groups = (event.fields.get("group") for event in _read(directory, FILES, b'"type":"group"'))
+    return {name for name in groups if isinstance(name, str)}
+
+
+def _read(directory: Path, names: Sequence[str], containing: bytes = b"") -> Iterator[ClusterEvent]:
+    for name in names:
+        try:
+            file = (directory / name).open("rb")
+        except FileNotFoundError:
+            continue
+        with file:
+            for line in file:
+                try:
+                    if containing in line:
+                        yield from_line(line)
+                except msgspec.DecodeError:
+                    continue

@@ -1,0 +1,93 @@
+"""Symbolic links by which a cluster outside the data home is found under its name.
+
+    <data home>/<name>             -> directory of a cluster with `--dir` or `--ephemeral`
+    /tmp/kcluster-<uid>/<name>     the same, when the data home cannot be written
+    .<name>.disk                   beside the link: the disk of that directory, see `mounts.py`
+
+A cluster runs without its link, too, but commands do not find it by its name then.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from pathlib import Path
+
+import msgspec
+
+from kcluster.errors import UsageError
+from kcluster.processes.datadir.mounts import Disk, disk_of
+from kcluster.supervisor_client.find import (
+    SPARE_HOMES,
+    data_home,
+    has_cluster,
+    is_same_place,
+    locate,
+    spare_home,
+)
+
+
+class InUse(UsageError):
+    """Another supervisor holds the cluster, or has just taken its name."""
+
+
+def record_link(name: str, directory: Path) -> None:
+    """Create the link where that is possible. Raises UsageError when another start has taken the
+    name since `find_place` checked it."""
+    if not has_cluster(locate(name)):
+        forget_link(name)
+    try:
+        _make(data_home(), name, directory)
+    except OSError:
+        with contextlib.suppress(OSError):
+            (Path(SPARE_HOMES) / f"kcluster-{os.getuid()}").mkdir(mode=0o700, exist_ok=True)
+            if (spare := spare_home()) is not None:
+                _make(spare, name, directory)
+    recorded = locate(name)
+    if has_cluster(recorded) and not is_same_place(recorded, directory):
+        raise InUse(
+            f"cluster {name} is in {recorded}",
+            "it was started there a moment ago",
+            f"kcluster status -c {name}",
+        )
+
+
+def _make(home: Path, name: str, directory: Path) -> None:
+    home.mkdir(parents=True, exist_ok=True)
+    link = home / name
+    if link.is_dir():  # an empty directory of an earlier start
+        link.rmdir()
+    link.symlink_to(directory)
+
+
+def remember_disk(name: str) -> None:
+    """Store which disk has the directory, if the cluster has a link. `was_deleted` needs it."""
+    for link in _links(name):
+        with contextlib.suppress(OSError):
+            _disk_file(link).write_bytes(msgspec.json.encode(disk_of(link)))
+
+
+def was_deleted(name: str) -> bool:
+    """Whether the missing directory of a cluster with a link was deleted or moved. False when its
+    disk is not mounted, and when that is not known."""
+    for link in _links(name):
+        with contextlib.suppress(OSError, msgspec.DecodeError):
+            return msgspec.json.decode(_disk_file(link).read_bytes(), type=Disk).is_mounted
+    return False
+
+
+def forget_link(name: str) -> None:
+    for link in _links(name):
+        with contextlib.suppress(OSError):
+            _disk_file(link).unlink(missing_ok=True)
+            link.unlink(missing_ok=True)
+
+
+def _links(name: str) -> list[Path]:
+    """The links of this cluster: none, or one in each of both places."""
+    homes = (data_home(), spare_home())
+    return [home / name for home in homes if home is not None and (home / name).is_symlink()]
+
+
+def _disk_file(link: Path) -> Path:
+    return link.with_name(f".{link.name}.disk")

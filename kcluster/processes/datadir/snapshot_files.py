@@ -1,0 +1,311 @@
+"""The snapshots of a cluster on disk.
+
+    <cluster>/snapshots/<name>/
+      snapshot.json                  `Snapshot`
+      coordinator/  broker-<id>/     copies of the data directories of the server processes
+      passwords/                     a copy of security/passwords, which belongs to the metadata
+
+Most files are not copied, but are hard links. This is safe for all files of a partition except its
+last segment: a broker appends only to that one, replaces the other files as a whole, and copies a
+file with several links before it truncates it (see `world/disk.py`).
+
+A restore links the files once more, so that the snapshot can be used again:
+
+    prepare    snapshots/.next/ gets everything that the processes will find
+    commit     it is renamed to snapshots/.ready/. From here on, the restore takes place
+    finish     the directories in it change places with the present ones
+
+The supervisor may be killed at any time. The next start of the cluster then calls `tidy`, which
+finishes a restore that was committed, and deletes what is left over from other work.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shutil
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from kcluster.basics.model import TopicPartition
+from kcluster.core.log import checkpoints
+from kcluster.core.log.producers import GAPS_FILE
+from kcluster.core.log.segment import LOG
+from kcluster.core.metadata.metadata_log import DIRECTORY as METADATA
+from kcluster.core.metadata.restored import restored_files
+from kcluster.errors import CorruptLogError, InvalidInput, NotFound
+from kcluster.observe.files.checked_replica import ReadOnlyFiles
+from kcluster.processes.datadir.small_files import make_private, replace_file
+from kcluster.processes.servers.shutdown_marker import BOOT_ID_FILE
+from kcluster.supervisor_client.find import BrokerEntry, security_dir
+from kcluster.world.failpoints_file import FAILPOINTS_FILE
+from kcluster.world.platform import copy_file
+from kcluster.world.synced_sizes import SYNCED_FILE
+
+SNAPSHOTS: Final = "snapshots"
+COORDINATOR_NAME: Final = "coordinator"
+PASSWORDS: Final = "passwords"
+_NEW, _NEXT, _READY, _OLD = ".new", ".next", ".ready", ".old"
+_NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]{0,63}")
+_OF_FAULTS: Final = (FAILPOINTS_FILE, SYNCED_FILE)
+"""These files belong to the present files of a process, and not to copies."""
+_UNFINISHED: Final = (".tmp", ".cleaned")
+"""Endings of files that are still being written. A starting broker would delete them."""
+
+
+class Snapshot(msgspec.Struct, frozen=True):
+    """The content of snapshot.json."""
+
+    name: str
+    saved_ms: int
+    """Wall clock time."""
+    brokers: list[BrokerEntry] = msgspec.field(name="seats")
+    """The brokers that the cluster had."""
+    ended: list[int] = []
+    """The processes that did not run. They do not run after a restore either."""
+    boot_id: str = ""
+    """The id of the boot under which the snapshot was saved."""
+
+
+# --- names and lists ----------------------------------------------------------------------
+
+
+def check_snapshot_name(name: str) -> None:
+    """Raises UsageError when a snapshot cannot have this name."""
+    if not _NAME.fullmatch(name):
+        raise InvalidInput(
+            f"invalid snapshot name {name!r}",
+            "a name has letters, digits, '.', '_' and '-', at most 64, and starts with one of"
+            " the first two",
+            "kcluster snapshot save before-the-test",
+        )
+
+
+def list_snapshots(cluster: Path) -> list[Snapshot]:
+    """The snapshots of the cluster in this directory, the oldest first."""
+    snapshots = []
+    for path in (cluster / SNAPSHOTS).glob("*/snapshot.json"):
+        # A snapshot may be deleted at any time.
+        with contextlib.suppress(OSError, msgspec.DecodeError):
+            if _NAME.fullmatch(path.parent.name):
+                snapshots.append(msgspec.json.decode(path.read_bytes(), type=Snapshot))
+    return sorted(snapshots, key=lambda snapshot: (snapshot.saved_ms, snapshot.name))
+
+
+def find_snapshot(cluster: Path, name: str) -> Snapshot:
+    """Raises UsageError when there is no such snapshot."""
+    snapshots = list_snapshots(cluster)
+    for snapshot in snapshots:
+        if snapshot.name == name:
+            return snapshot
+    names = ", ".join(snapshot.name for snapshot in snapshots)
+    raise NotFound(
+        f"there is no snapshot {name}",
+        f"snapshots: {names}" if names else "the cluster has none",
+        "kcluster snapshot ls" if names else f"kcluster snapshot save {name}",
+    )
+
+
+def size_bytes(cluster: Path, snapshot: Snapshot) -> int:
+    """The size of all files of the snapshot, also of those that it shares with brokers."""
+    size = 0
+    for path in (cluster / SNAPSHOTS / snapshot.name).rglob("*"):
+        with contextlib.suppress(OSError):
+            size += path.stat().st_size if path.is_file() else 0
+    return size
+
+
+def delete_snapshot(cluster: Path, name: str) -> None:
+    """Raises UsageError when there is no such snapshot."""
+    find_snapshot(cluster, name)
+    _discard(cluster, cluster / SNAPSHOTS / name)
+    delete_old(cluster)
+
+
+# --- save ---------------------------------------------------------------------------------
+
+
+def copy_cluster(cluster: Path, names: Sequence[str], trusted: Sequence[str]) -> Path:
+    """Copy these data directories while their processes stand still. Returns a directory for
+    `complete`. Raises OSError, and leaves nothing behind then.
+
+    `trusted` names the brokers that have checked their logs at their start. After a restore they
+    need to check only the last segment of each log again, because a snapshot does not change."""
+    target = cluster / SNAPSHOTS / _NEW
+    _delete(target)
+    try:
+        target.mkdir(parents=True)
+        for name in names:
+            if (cluster / name).is_dir():
+                ends = _copy_data(cluster / name, target / name)
+                if name in trusted:
+                    _raise_recovery_points(target / name, ends)
+        _copy_passwords(security_dir(cluster) / PASSWORDS, target / PASSWORDS)
+    except OSError:
+        _delete(target)
+        raise
+    return target
+
+
+def complete(copied: Path, snapshot: Snapshot) -> None:
+    """Give a copied cluster its name. Raises OSError."""
+    try:
+        replace_file(copied / "snapshot.json", msgspec.json.encode(snapshot), durable=True)
+        copied.rename(copied.with_name(snapshot.name))
+    except OSError:
+        _delete(copied)
+        raise
+
+
+def _copy_data(source: Path, target: Path) -> dict[TopicPartition, int]:
+    """Copy the data directory of a process. Returns the base offset of the last segment of each
+    partition."""
+    target.mkdir(parents=True)
+    if target.name == COORDINATOR_NAME:
+        make_private(target)
+    ends: dict[TopicPartition, int] = {}
+    with os.scandir(source) as entries:
+        for entry in entries:
+            if entry.name.endswith((*_UNFINISHED, *_OF_FAULTS, "-delete")):
+                continue
+            if not entry.is_dir(follow_symlinks=False):
+                copy_file(entry.path, target / entry.name)
+                continue
+            (target / entry.name).mkdir()
+            names = [name for name in os.listdir(entry.path) if not name.endswith(_UNFINISHED)]  # noqa: PTH208 - faster
+            last = max((name for name in names if name.endswith(LOG)), default="")
+            for name in names:
+                # The controller writes to all files of its log.
+                is_changed = name == last or entry.name == METADATA
+                _copy_one(f"{entry.path}/{name}", f"{target}/{entry.name}/{name}", is_changed)
+            topic, _, number = entry.name.rpartition("-")
+            if last and topic and number.isdecimal():
+                ends[TopicPartition(topic, int(number))] = int(last.removesuffix(LOG))
+    return ends
+
+
+def _copy_one(source: str, target: str, is_changed: bool) -> None:
+    if not is_changed:
+        # Another file system, too many links, or a file system without links.
+        with contextlib.suppress(OSError):
+            os.link(source, target)
+            return
+    copy_file(source, target)
+
+
+def _copy_passwords(source: Path, target: Path) -> None:
+    """Copy the passwords of users, if there are any, for the owner's eyes only."""
+    if source.is_dir():
+        target.mkdir(0o700, parents=True)
+        for path in source.iterdir():
+            (target / path.name).touch(0o600)
+            (target / path.name).write_bytes(path.read_bytes())
+
+
+def _raise_recovery_points(broker: Path, ends: dict[TopicPartition, int]) -> None:
+    path = broker / checkpoints.RECOVERY_POINTS
+    try:
+        points = checkpoints.parse_offsets(path.read_bytes())
+    except (FileNotFoundError, CorruptLogError):
+        points = {}
+    for tp, end in ends.items():
+        points[tp] = max(end, points.get(tp, 0))
+    replace_file(path, checkpoints.format_offsets(points))
+
+
+# --- restore ------------------------------------------------------------------------------
+
+
+def prepare(cluster: Path, snapshot: Snapshot, boot_id: str) -> None:
+    """Copy the snapshot for a restore. The cluster may run meanwhile. Raises OSError, and leaves
+    nothing behind then."""
+    source, target = cluster / SNAPSHOTS / snapshot.name, cluster / SNAPSHOTS / _NEXT
+    _delete(target)
+    try:
+        _copy_passwords(source / PASSWORDS, target / PASSWORDS)
+        for entry in source.iterdir():
+            if entry.is_dir() and entry.name != PASSWORDS:
+                _copy_data(entry, target / entry.name)
+                if entry.name.startswith("broker-"):
+                    replace_file(target / entry.name / GAPS_FILE, b"")
+                    _renew_boot_id(target / entry.name / BOOT_ID_FILE, snapshot.boot_id, boot_id)
+    except OSError:
+        _delete(target)
+        raise
+
+
+def _renew_boot_id(path: Path, saved_under: str, boot_id: str) -> None:
+    """The snapshot has survived all reboots since it was saved, so they do not count as a power
+    failure (`shutdown_marker.restart_kind`)."""
+    with contextlib.suppress(FileNotFoundError):
+        text = path.read_text()
+        if text.startswith(saved_under):
+            replace_file(path, (boot_id + text[len(saved_under) :]).encode())
+
+
+def commit(cluster: Path, snapshot: Snapshot) -> None:
+    """Carry out the prepared restore. No server process may run. Raises OSError or CorruptLogError
+    when that is not possible; the cluster then keeps its present data."""
+    saved = cluster / SNAPSHOTS / snapshot.name / COORDINATOR_NAME
+    following = cluster / SNAPSHOTS / _NEXT
+    try:
+        files = restored_files(ReadOnlyFiles(saved), ReadOnlyFiles(cluster / COORDINATOR_NAME))
+        _delete(following / COORDINATOR_NAME / METADATA)
+        (following / COORDINATOR_NAME / METADATA).mkdir()
+        for name, content in files.items():
+            # Without its metadata log, the cluster could not start after a power failure.
+            replace_file(following / COORDINATOR_NAME / name, content, durable=True)
+        following.rename(cluster / SNAPSHOTS / _READY)
+    except (OSError, CorruptLogError):
+        _delete(following)
+        raise
+    _finish(cluster)
+
+
+def _finish(cluster: Path) -> None:
+    """Put the directories of a committed restore in place. Can be repeated after an
+    interruption."""
+    ready = cluster / SNAPSHOTS / _READY
+    if ready.is_dir():
+        for entry in ready.iterdir():
+            present = cluster / entry.name
+            if entry.name == PASSWORDS:
+                present = security_dir(cluster) / PASSWORDS
+                present.parent.mkdir(0o700, exist_ok=True)
+            if present.exists():
+                _discard(cluster, present)
+            entry.rename(present)
+        ready.rmdir()
+
+
+def tidy(cluster: Path) -> None:
+    """Finish a restore that was interrupted, and delete what other interrupted work has left. Also
+    make snapshots of older versions private. Call this before the cluster starts."""
+    if (cluster / SNAPSHOTS).is_dir():
+        _finish(cluster)
+        for name in (_NEW, _NEXT):
+            _delete(cluster / SNAPSHOTS / name)
+        delete_old(cluster)
+        for directory in (cluster / SNAPSHOTS).glob(f"*/{COORDINATOR_NAME}"):
+            make_private(directory)
+
+
+def delete_old(cluster: Path) -> None:
+    """Delete data that a restore has replaced. This may take long, so it is no part of it."""
+    _delete(cluster / SNAPSHOTS / _OLD)
+
+
+def _discard(cluster: Path, directory: Path) -> None:
+    """Move a directory away, so that `delete_old` deletes it."""
+    old = cluster / SNAPSHOTS / _OLD
+    old.mkdir(exist_ok=True)
+    directory.rename(old / f"{directory.name}.{time.time_ns()}")
+
+
+def _delete(directory: Path) -> None:
+    shutil.rmtree(directory, ignore_errors=True)

@@ -1,0 +1,455 @@
+"""The directory of a cluster: locks it, reads and writes cluster.json, and deletes it.
+
+    <data home>/kcluster/<name>      the directory, or a link to another one (`--dir`)
+      cluster.json                   settings, brokers and addresses; replaced atomically
+      lock                           locked (flock(2)) by the supervisor as long as it runs
+      coordinator/  broker-<id>/     data; each directory is locked by its process
+      logs/                          log files of the processes
+      snapshots/                     see `snapshot_files.py`
+      security/                      certificates, keys and passwords; only its owner may read it
+
+`directories.py` decides which directory a cluster uses. `sockets.py` has the sockets.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import re
+import shutil
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+import msgspec
+
+from kcluster.basics.model import COORDINATOR, REGISTRY, SUPERVISOR
+from kcluster.errors import UsageError
+from kcluster.processes.datadir.directories import adopt, check_owner, check_usable, find_place
+from kcluster.processes.datadir.links import InUse, forget_link, record_link, remember_disk
+from kcluster.processes.datadir.small_files import replace_file, write_secret
+from kcluster.processes.datadir.snapshot_files import PASSWORDS, SNAPSHOTS, tidy
+from kcluster.processes.datadir.temporary import remove_left_over_data
+from kcluster.processes.network.broker_ports import FIRST_PORT, BrokerPorts
+from kcluster.processes.network.registry_port import RegistryPort, is_free
+from kcluster.processes.network.sockets import (
+    SocketDirectory,
+    make_sockets,
+    remove_abandoned,
+    remove_old_sockets,
+)
+from kcluster.processes.servers.shutdown_marker import distrust
+from kcluster.supervisor_client.find import (
+    BrokerEntry,
+    ClusterFile,
+    check_name,
+    data_home,
+    holder,
+    is_data_missing,
+    is_same_place,
+    list_clusters,
+    locate,
+    read_cluster,
+    refuse_saved,
+    security_dir,
+)
+from kcluster.supervisor_client.passwords import make_password, registry_token_file
+from kcluster.supervisor_client.wording import command
+from kcluster.wire.security import Security
+from kcluster.world import platform
+from kcluster.world.disk import delete_tree
+
+__all__ = [
+    "FIRST_PORT",
+    "BrokerEntry",
+    "ClusterFile",
+    "Workdir",
+    "check_name",
+    "data_home",
+    "holder",
+    "list_clusters",
+    "locate",
+    "process_name",
+    "read_cluster",
+]
+
+INCARNATION_BLOCK = 100
+"""This many incarnation numbers are reserved in cluster.json at once, so that most starts of a
+process do not need an fsync."""
+
+SERVERS_END_S = 5
+"""How long servers may take to end after their supervisor was killed."""
+
+REGISTRY_END_S = 0.5
+"""How much later than the servers the schema registry may end."""
+
+
+class Workdir:
+    """A cluster directory that this process has locked. Create it with `claim`.
+
+    claim --> (set up `cluster`) --> settle --> release | withdraw | purge
+      |                                |
+      '---- start refused: abandon <---'
+    """
+
+    def __init__(self, directory: Path, cluster: ClusterFile, lock_fd: int) -> None:
+        self.directory = directory
+        self.cluster = cluster
+        self.original: Path | None = None
+        """The directory that this one is a copy of."""
+        self.notes: list[str] = []
+        """What the user should know about the directory when the cluster has started."""
+        self._lock_fd = lock_fd
+        self._directory_fd = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
+        with contextlib.suppress(OSError):
+            # An ephemeral cluster is in the temporary directory. systemd-tmpfiles deletes old files
+            # there, except below a locked directory.
+            fcntl.flock(self._directory_fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        self._made: list[Path] = []
+        """Directories that were created for a new cluster, the innermost first."""
+        self._is_new = False
+        """Whether the directory had no cluster before."""
+        self._cluster_before = cluster
+        """The content of cluster.json before this start."""
+        self._is_fresh = False
+        self._sockets: SocketDirectory | None = None
+        self._broker_ports = BrokerPorts()
+        self.registry_port = RegistryPort()
+        self._next_incarnation = cluster.incarnations_reserved
+
+    # --- taking and leaving ---------------------------------------------------------------
+
+    @classmethod
+    def claim(
+        cls,
+        name: str,
+        directory: Path | None = None,
+        *,
+        is_ephemeral: bool = False,
+        in_memory: bool = False,
+        is_fresh: bool = False,
+    ) -> Workdir:
+        """Lock the directory of the cluster, which is created if necessary, and read cluster.json.
+        Raises UsageError when the directory is in use, belongs to another cluster, has other files,
+        or is missing although it is recorded."""
+        refuse_saved(check_name(name))
+        directory = find_place(name, directory, is_ephemeral=is_ephemeral, in_memory=in_memory)
+        if (stored := read_cluster(directory)) is None:
+            check_usable(name, directory)
+        else:
+            check_owner(name, directory, stored)
+        begins_anew = is_data_missing(name)
+        made = [place for place in (directory, *directory.parents) if not place.exists()]
+        self = cls(directory, ClusterFile(name, is_ephemeral=is_ephemeral), _lock(name, directory))
+        self._made = [directory] if is_ephemeral else made
+        if begins_anew:
+            self.notes.append(f"the data of cluster {name} was deleted, so it begins anew")
+        try:
+            self._read(is_fresh=is_fresh)
+        except UsageError:
+            self.abandon()
+            raise
+        return self
+
+    def _read(self, *, is_fresh: bool) -> None:
+        stored = read_cluster(self.directory)
+        if stored is None:
+            self._is_new = True
+            return
+        self._cluster_before = stored
+        cluster, self.original = adopt(self.cluster.name, self.directory, stored)
+        if self.original is not None:
+            self.notes.append(f"a copy of {self.original}, with ports and a cluster id of its own")
+        if stored.sockets and self.original is None:  # the last supervisor was killed
+            remove_old_sockets(stored.sockets, stored.supervisor_pid)
+            remove_abandoned()
+            self._await_servers(stored)
+        self._is_fresh = is_fresh
+        if not is_fresh:
+            self.cluster = cluster
+            self._next_incarnation = cluster.incarnations_reserved
+
+    def _await_servers(self, stored: ClusterFile) -> None:
+        """Wait until the servers of a killed supervisor have ended. The kernel kills them, but that
+        takes a moment, in which they still use their data and their ports."""
+        deadline = time.monotonic() + SERVERS_END_S
+        for id in (COORDINATOR, *(broker.id for broker in stored.brokers)):
+            data_dir = self.data_dir(id)
+            while is_locked(data_dir):
+                if time.monotonic() > deadline:
+                    raise UsageError(
+                        f"{data_dir} is in use",
+                        f"a {process_name(id)} whose supervisor was killed still runs",
+                        f"kcluster down --force -c {self.cluster.name}",
+                    )
+                time.sleep(0.005)
+        deadline = time.monotonic() + REGISTRY_END_S
+        while stored.registry_port and not is_free(stored, stored.registry_port):
+            if time.monotonic() > deadline:
+                return  # another program has the port
+            time.sleep(0.005)
+
+    def settle(self) -> None:
+        """Write the cluster to disk, because its start goes ahead. Before this call, nothing in the
+        directory has changed, except certificates."""
+        self.cluster.directory = str(self.directory)
+        tidy(self.directory)
+        if self._is_fresh:
+            _empty(self.directory, begins_anew=True)
+        if self.original is not None:
+            for data_dir in self.directory.glob("broker-*"):
+                distrust(data_dir)
+        (self.directory / "logs").mkdir(exist_ok=True)
+        if self.cluster.registry_port and self.cluster.security != Security():
+            write_secret(registry_token_file(self.security_dir), make_password().encode())
+        self.save()
+        if not is_same_place(self.directory, data_home() / self.cluster.name):
+            record_link(self.cluster.name, self.directory)
+        if not self.cluster.is_ephemeral:
+            remember_disk(self.cluster.name)
+
+    def open_sockets(self) -> None:
+        """Create a directory for the sockets. Remove what killed supervisors have left over."""
+        remove_abandoned()
+        remove_left_over_data()
+        self._sockets = make_sockets()
+        self.cluster.sockets = str(self._sockets.path)
+
+    def restore_sockets(self) -> bool:
+        """Create the socket directory again if it was deleted. False when that is not possible."""
+        return self._sockets is not None and self._sockets.restore()
+
+    def is_in_place(self) -> bool:
+        """Whether the directory still has the path at which it was locked."""
+        try:
+            if os.path.samestat(os.fstat(self._directory_fd), self.directory.stat()):
+                return True
+            # Some file systems (9p, FUSE) may change the inode number of a directory at any time.
+            stored = read_cluster(self.directory)
+        except (FileNotFoundError, NotADirectoryError):
+            return False
+        except (OSError, UsageError):  # a read error does not mean that it was moved
+            return True
+        return stored is not None and stored.sockets == self.cluster.sockets
+
+    def release(self) -> None:
+        """Call this when all processes have ended. Removes the addresses from cluster.json and
+        unlocks the directory."""
+        self._end(self.cluster)
+
+    def withdraw(self) -> None:
+        """Call this when the start has failed and all processes have ended. Restores the previous
+        settings, or deletes a new cluster unless a client has created topics in it."""
+        if self._is_new and not self._has_topics():
+            self.abandon()
+            return
+        stored = self._cluster_before
+        if len(stored.brokers) < len(self.cluster.brokers):
+            stored = self.cluster  # the new brokers may hold replicas already
+        self._end(
+            msgspec.structs.replace(
+                stored,
+                is_ephemeral=self.cluster.is_ephemeral,
+                incarnations_reserved=self.cluster.incarnations_reserved,
+            )
+        )
+
+    def _end(self, remembered: ClusterFile) -> None:
+        is_in_place = self.is_in_place()
+        self.cluster = remembered
+        self._close_sockets()
+        remembered.sockets = remembered.control_endpoint = ""
+        remembered.supervisor_pid = 0
+        if is_in_place and remembered.is_ephemeral:
+            self._delete([self.directory])
+        elif is_in_place:
+            self.save()
+        self._unlock()
+
+    def abandon(self) -> None:
+        """Call this when no process was started. Unlocks the directory and leaves its data
+        unchanged."""
+        self._close_sockets()
+        # Another directory may have this path by now, for example because a disk was mounted there.
+        if self._is_new and self.is_in_place():
+            self._delete(self._made)
+        self._unlock()
+
+    def purge(self) -> None:
+        """Delete the cluster with all its data."""
+        self._close_sockets()
+        self._delete([self.directory])
+        self._unlock()
+
+    def _delete(self, directories: Sequence[Path]) -> None:
+        """Delete the files of the cluster, and then these directories if they are empty."""
+        if is_same_place(locate(self.cluster.name), self.directory):
+            forget_link(self.cluster.name)
+        _empty(self.directory)
+        (self.directory / "lock").unlink(missing_ok=True)
+        with contextlib.suppress(OSError):
+            for place in directories:
+                place.rmdir()
+
+    def _has_topics(self) -> bool:
+        return any(entry.is_dir() for entry in self.directory.glob("broker-*/*"))
+
+    def _close_sockets(self) -> None:
+        if self._sockets is not None:
+            self._sockets.remove()
+            self._sockets = None
+
+    def _unlock(self) -> None:
+        self._broker_ports.close()
+        self.registry_port.close()
+        os.close(self._directory_fd)
+        os.close(self._lock_fd)
+
+    @property
+    def security_dir(self) -> Path:
+        return security_dir(self.directory)
+
+    # --- cluster.json ---------------------------------------------------------------------
+
+    def save(self, *, durable: bool = False) -> None:
+        data = msgspec.json.format(msgspec.json.encode(self.cluster), indent=2)
+        replace_file(self.directory / "cluster.json", data, durable=durable)
+
+    def next_incarnation(self) -> int:
+        """A number that is higher than all earlier ones in this directory, also after a power
+        failure."""
+        incarnation = self._next_incarnation = self._next_incarnation + 1
+        if incarnation >= self.cluster.incarnations_reserved:
+            self.cluster.incarnations_reserved = incarnation + INCARNATION_BLOCK
+            self.save(durable=True)
+        return incarnation
+
+    def set_up_brokers(
+        self,
+        count: int,
+        port: int | None,
+        *,
+        is_any_port: bool = False,
+        racks: list[str] | None = None,
+    ) -> None:
+        """Set up `count` brokers: see `BrokerPorts.set_up`."""
+        is_copy = self.original is not None
+        self._broker_ports.set_up(
+            self.cluster, count, port, is_any_port=is_any_port, wants_others=is_copy, racks=racks
+        )
+
+    def set_up_registry(self, *, is_any_port: bool) -> None:
+        """Listen on the port of the schema registry: see `RegistryPort.set_up`."""
+        others = self._broker_ports.ports_of_others(self.cluster)
+        if self.original is not None:  # the stored port is that of the original
+            others.add(self.cluster.registry_port)
+            self.cluster.registry_port = 0
+        self.registry_port.set_up(self.cluster, others, is_any_port=is_any_port)
+
+    def add_broker(self, rack: str | None = None) -> BrokerEntry:
+        """Add a broker: see `BrokerPorts.add`."""
+        return self._broker_ports.add(self.cluster, rack)
+
+    def restore_brokers(self, saved: Sequence[BrokerEntry]) -> None:
+        """Give the cluster the brokers of a snapshot: see `BrokerPorts.restore`."""
+        self._broker_ports.restore(self.cluster, saved)
+        self.save()
+
+    def remove_broker(self, id: int) -> None:
+        """Remove a broker with its data. The data stays when it has a partition that was set aside
+        (*-stray), which only the user may delete."""
+        self._broker_ports.remove(self.cluster, id)
+        self.save(durable=True)
+        data_dir = self.data_dir(id)
+        if data_dir.is_dir() and not any(data_dir.glob("*-stray")):
+            shutil.rmtree(data_dir, ignore_errors=True)
+
+    # --- paths and addresses --------------------------------------------------------------
+
+    def data_dir(self, process_id: int) -> Path:
+        return self.directory / process_name(process_id)
+
+    def log_path(self, process_id: int) -> Path:
+        return self.directory / "logs" / f"{process_name(process_id)}.log"
+
+    def control_endpoint(self) -> str:
+        """A unix socket also with `--transport tcp`, because the mode of its directory decides who
+        may send commands."""
+        return f"ipc://{self.cluster.sockets}/control"
+
+    def endpoint(self, process_id: int, incarnation: int) -> str:
+        """The address of an inbox on the bus. Each incarnation has its own, because a second
+        process that binds the same path would silently take it over."""
+        if self.cluster.transport == "tcp":
+            return "tcp://127.0.0.1:*"
+        return f"ipc://{self.cluster.sockets}/{process_id}-{incarnation}"
+
+    def remove_inbox(self, process_id: int, incarnation: int) -> None:
+        """Delete the socket file of a process that has ended. ZeroMQ does that when the process
+        closes the socket, which a killed process does not do."""
+        with contextlib.suppress(OSError):
+            Path(self.cluster.sockets, f"{process_id}-{incarnation}").unlink()
+
+
+def process_name(process_id: int) -> str:
+    """The name of a process: "coordinator", "broker-2", "supervisor" or "registry"."""
+    names = {COORDINATOR: "coordinator", SUPERVISOR: "supervisor", REGISTRY: "registry"}
+    return names.get(process_id) or f"broker-{process_id}"
+
+
+# --- small parts --------------------------------------------------------------------------
+
+
+def is_locked(data_dir: Path) -> bool:
+    """Whether a server process has locked this data directory."""
+    if not data_dir.is_dir():
+        return False
+    fd = platform.lock_directory(data_dir)
+    if fd is not None:
+        os.close(fd)
+    return fd is None
+
+
+def _lock(name: str, directory: Path) -> int:
+    """Create the directory if necessary, lock it, and return the descriptor of the lock file."""
+    path = directory / "lock"
+    while True:
+        try:
+            directory.mkdir(parents=True, exist_ok=True)
+            fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+        except OSError as error:
+            hint = command(directory="PATH")
+            raise UsageError(f"cannot use {directory}", error.strerror or "", hint) from error
+        try:
+            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            os.close(fd)
+            if (pid := holder(directory)) is None:
+                continue  # another process has only checked whether it is locked, as `holder` does
+            raise InUse(
+                f"{directory} is in use (pid {pid})",
+                f"a supervisor of cluster {name} uses it",
+                f"kcluster status -c {name}",
+            ) from None
+        if os.fstat(fd).st_nlink:
+            os.ftruncate(fd, 0)
+            os.pwrite(fd, str(os.getpid()).encode(), 0)
+            return fd
+        os.close(fd)  # the previous owner of the lock has deleted the file: try again
+
+
+def _empty(directory: Path, *, begins_anew: bool = False) -> None:
+    """Delete all files of a cluster except the lock file. Other files stay. When a cluster begins
+    anew at the same place, it keeps its snapshots and certificates."""
+    ours = {"coordinator", "logs"}
+    if begins_anew:
+        delete_tree(str(security_dir(directory) / PASSWORDS))
+    else:
+        ours |= {"security", SNAPSHOTS}
+    for entry in directory.iterdir():
+        is_ours = entry.name in ours or re.fullmatch(r"broker-\d+", entry.name)
+        if is_ours and entry.is_dir():
+            delete_tree(str(entry))  # a thread may still delete what a restore has replaced
+        elif entry.name in ("cluster.json", "cluster.json.tmp"):
+            entry.unlink()

@@ -1,0 +1,237 @@
+"""Decides which brokers a cluster has, on which ports and in which racks.
+
+A `BrokerEntry` is one broker in cluster.json: its id, port and rack. It is there whether the broker
+runs or not.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections import Counter
+from collections.abc import Sequence
+
+from kcluster.basics.model import counted
+from kcluster.errors import InvalidInput, UsageError
+from kcluster.processes.network.listeners import (
+    broker_port_problem,
+    check_distinct,
+    forget_places,
+    place_others,
+    ports_of,
+)
+from kcluster.processes.network.ports import KeptPorts, port_holder, port_problem
+from kcluster.supervisor_client.find import BrokerEntry, ClusterFile, list_clusters, read_cluster
+from kcluster.supervisor_client.wording import ANY_PORT, command
+
+FIRST_PORT = 19092
+PORT_BLOCK = 10
+"""Clusters start this far apart, so that each has room for more brokers."""
+
+
+class BrokerPorts:
+    """The brokers of one cluster. Their ports are reserved until `close`."""
+
+    def __init__(self) -> None:
+        self._kept_ports = KeptPorts()
+
+    def close(self) -> None:
+        self._kept_ports.close()
+
+    def set_up(
+        self,
+        cluster: ClusterFile,
+        count: int,
+        port: int | None,
+        *,
+        is_any_port: bool = False,
+        wants_others: bool = False,
+        racks: list[str] | None = None,
+    ) -> None:
+        """Set up `count` brokers: the existing ones, then new ones with the next ids.
+
+        Ports count up from `port`. Without it, existing ports stay, and a new cluster gets the next
+        free block. When a port is in use, all brokers move to a free block with `is_any_port`;
+        otherwise that raises a UsageError. `wants_others` says that the stored ports belong to
+        another cluster, because this one is a copy.
+
+        Brokers are spread over `racks` in turn. When that is None, they keep their racks."""
+        brokers = sorted(cluster.brokers, key=lambda broker: broker.id)
+        if count < len(brokers):
+            raise UsageError(
+                f"cluster {cluster.name} has {counted(len(brokers), 'broker')}, not {count}",
+                "a broker can only be removed while the cluster runs, as its replicas move first",
+                f"{command(name=cluster.name)} starts all of them; then"
+                f" kcluster remove-broker {brokers[-1].id} -c {cluster.name}",
+            )
+        ids = [broker.id for broker in brokers]
+        while len(ids) < count:
+            ids.append(max(ids, default=cluster.first_id - 1) + 1)
+        others = self.ports_of_others(cluster)
+        if wants_others:
+            for broker in brokers:
+                others.update(ports_of(cluster, broker.port))
+            for other in cluster.listeners:
+                other.advertised_port = 0  # traffic to this port is forwarded to the other cluster
+        ports: list[int] = []
+        if port is not None:
+            if not 1 <= port <= 65536 - count:
+                raise InvalidInput(
+                    f"port {port} leaves no room for {counted(count, 'broker')}",
+                    "ports end at 65535",
+                    command(port=FIRST_PORT),
+                )
+            forget_places(cluster)
+            ports = [port + index for index in range(count)]
+        elif brokers and not wants_others:
+            ports = [broker.port for broker in brokers]
+            while len(ports) < count:
+                ports.append(self._free_after(cluster, max(ports)))
+        problem = self._keep(cluster, ids, ports) if ports else None
+        if not ports or (problem is not None and is_any_port):
+            forget_places(cluster)
+            if is_any_port or wants_others:
+                self._move_others(cluster, count, others)
+            ports = self._free_block(cluster, count, others)
+            problem = self._keep(cluster, ids, ports)
+        if problem is not None:
+            raise problem
+        taken: list[BrokerEntry] = []
+        for index, (id, number) in enumerate(zip(ids, ports, strict=True)):
+            if racks is not None:
+                rack = racks[index % len(racks)] if racks else ""
+            elif index < len(brokers):
+                rack = brokers[index].rack
+            else:
+                rack = _rack_for_another(taken)
+            taken.append(BrokerEntry(id, number, rack))
+        cluster.brokers = taken
+
+    def add(self, cluster: ClusterFile, rack: str | None) -> BrokerEntry:
+        """Add a broker on the next free port. With None for `rack`, it gets the rack that has the
+        fewest brokers."""
+        brokers = cluster.brokers
+        broker = BrokerEntry(
+            max(broker.id for broker in brokers) + 1,
+            self._free_after(cluster, max(broker.port for broker in brokers)),
+            _rack_for_another(brokers) if rack is None else rack,
+        )
+        brokers.append(broker)
+        return broker
+
+    def restore(self, cluster: ClusterFile, saved: Sequence[BrokerEntry]) -> None:
+        """Give the cluster the brokers that it had when a snapshot was saved.
+
+        Those that it still has keep their present ports, which `kcluster up` may have changed. The
+        others get their old ports, moved by the same distance, or the next ones that are free."""
+        saved_ids = {broker.id for broker in saved}
+        for broker in list(cluster.brokers):
+            if broker.id not in saved_ids:
+                self.remove(cluster, broker.id)
+        ports = {broker.id: broker.port for broker in cluster.brokers}
+        distance = next((ports[old.id] - old.port for old in saved if old.id in ports), 0)
+        for old in saved:
+            if old.id not in ports:
+                port = self._free_after(cluster, old.port + distance - 1)
+                cluster.brokers.append(BrokerEntry(old.id, port, old.rack))
+        cluster.brokers.sort(key=lambda broker: broker.id)
+
+    def remove(self, cluster: ClusterFile, id: int) -> None:
+        for broker in cluster.brokers:
+            if broker.id == id:
+                self._give_up(cluster, [broker.port])
+        cluster.brokers = [broker for broker in cluster.brokers if broker.id != id]
+
+    def _keep(
+        self, cluster: ClusterFile, ids: Sequence[int], ports: Sequence[int]
+    ) -> UsageError | None:
+        """Reserve these ports, one for each broker, and the matching ports of the other listeners.
+        When one is not free, none is reserved, and the reason is returned. Raises UsageError when
+        two listeners would use the same port."""
+        place_others(cluster, ports[0])
+        check_distinct(cluster, ports)
+        for id, port in zip(ids, ports, strict=True):
+            refused = [own for own in ports_of(cluster, port) if not self._kept_ports.keep(own)]
+            if refused:
+                holder = port_holder(refused[0])
+                state = "belongs to another cluster, whose broker does not run now"
+                if holder:
+                    state = f"is in use{holder}"
+                problem: str | None = f"port {refused[0]} {state}"
+            else:
+                # This listens on the ports for a moment. The brokers of a cluster that has reserved
+                # them, and is just starting, could not do so then.
+                problem = broker_port_problem(cluster, port)
+            if problem is not None:
+                self._give_up(cluster, ports)
+                return UsageError(problem, f"broker {id} needs it", ANY_PORT.text)
+        return None
+
+    def _give_up(self, cluster: ClusterFile, ports: Sequence[int]) -> None:
+        for port in ports:
+            for own in ports_of(cluster, port):
+                self._kept_ports.give_up(own)
+
+    def _free_block(self, cluster: ClusterFile, count: int, others: set[int]) -> list[int]:
+        start = FIRST_PORT
+        while start + count <= 65536:
+            block = range(start, start + count)
+            if others.isdisjoint(block) and self._keep_all(cluster, block):
+                return list(block)
+            start += PORT_BLOCK * -(-count // PORT_BLOCK)
+        raise UsageError(
+            f"the cluster needs {count} consecutive ports, and no such range is free",
+            f"all ports from {FIRST_PORT} on were tried",
+            "kcluster ls",
+        )
+
+    def _move_others(self, cluster: ClusterFile, count: int, taken: set[int]) -> None:
+        """Move each other listener to the next `count` consecutive ports that are free."""
+        for other in cluster.listeners:
+            for start in range(other.port, 65536 - count, PORT_BLOCK):
+                block = range(start, start + count)
+                if taken.isdisjoint(block) and all(
+                    self._kept_ports.keep(port) and port_problem(other.host, port) is None
+                    for port in block
+                ):
+                    other.port = start
+                    break
+                for port in block:
+                    self._kept_ports.give_up(port)
+
+    def _free_after(self, cluster: ClusterFile, port: int) -> int:
+        taken = self.ports_of_others(cluster)
+        for broker in cluster.brokers:
+            taken.update(ports_of(cluster, broker.port))
+        for candidate in range(port + 1, 65536):
+            own = ports_of(cluster, candidate)
+            if max(own) < 65536 and taken.isdisjoint(own) and self._keep_all(cluster, [candidate]):
+                return candidate
+        raise UsageError(f"no free port above {port}", "", ANY_PORT.text)
+
+    def _keep_all(self, cluster: ClusterFile, ports: Sequence[int]) -> bool:
+        """Reserve these ports if all are free. Otherwise reserves none and returns False."""
+        for port in ports:
+            own = ports_of(cluster, port)
+            if not all(map(self._kept_ports.keep, own)) or broker_port_problem(cluster, port):
+                self._give_up(cluster, ports)
+                return False
+        return True
+
+    def ports_of_others(self, cluster: ClusterFile) -> set[int]:
+        """The ports that other clusters have stored, whether they run or not."""
+        ports = set()
+        for name, directory in list_clusters():
+            if name != cluster.name:
+                with contextlib.suppress(UsageError):
+                    other = read_cluster(directory)
+                    if other is not None:
+                        ports.add(other.registry_port)
+                        for broker in other.brokers:
+                            ports.update(ports_of(other, broker.port))
+        return ports
+
+
+def _rack_for_another(brokers: Sequence[BrokerEntry]) -> str:
+    """The rack with the fewest brokers, or the first one of several."""
+    counts = Counter(broker.rack for broker in brokers)
+    return min(counts, key=counts.__getitem__, default="")

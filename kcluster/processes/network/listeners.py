@@ -1,0 +1,300 @@
+"""Computes the sockets of a broker from the listeners of its cluster.
+
+`supervisor_client/listeners.py` parses and stores the options of the user. This module has what
+depends on the machine: its addresses, its bridges to containers, and whether ports are free.
+"""
+
+from __future__ import annotations
+
+import errno
+import re
+import socket
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import msgspec
+
+from kcluster.basics.model import address_text
+from kcluster.core.turn import Listener
+from kcluster.errors import InvalidInput, UsageError
+from kcluster.processes.network.ports import port_problem
+from kcluster.supervisor_client.find import ClusterFile
+from kcluster.supervisor_client.listeners import (
+    WILDCARDS,
+    OtherListener,
+    check_advertise,
+    parse_listen,
+    split_hosts,
+)
+from kcluster.supervisor_client.wording import command, option
+from kcluster.wire.bus.control import Up
+from kcluster.world import platform
+from kcluster.world.tcp.acceptor import Bind
+
+BRIDGES: Final = re.compile(r"docker\d+|docker_gwbridge|br-[0-9a-f]{12}|podman\d+|cni-podman\d+")
+"""Names of the network interfaces that Docker and Podman create on the host for their containers.
+Bridges of other programs are not used, because they may lead to other machines."""
+
+
+def binds(cluster: ClusterFile, port: int) -> list[Bind]:
+    """All sockets of the broker whose first listener has this port."""
+    sockets = _binds([*cluster.hosts, *cluster.bridges], port, cluster.advertise, 0)
+    for other in _placed(cluster):
+        distance = other.port - other.first_port
+        advertised_distance = (other.advertised_port or other.port) - other.first_port
+        sockets += _binds([other.host], port + distance, other.advertise, advertised_distance)
+    return sockets
+
+
+def all_hosts(cluster: ClusterFile) -> list[str]:
+    """The addresses on which any listener of the brokers listens."""
+    return _expanded([*cluster.hosts, *cluster.bridges, *(each.host for each in cluster.listeners)])
+
+
+def _binds(hosts: Sequence[str], port: int, advertise: str, port_offset: int) -> list[Bind]:
+    """The sockets of one listener."""
+    hosts = _expanded(hosts)
+    has_ipv4_loopback = "127.0.0.1" in hosts or "0.0.0.0" in hosts
+    listener = Listener(advertise, port_offset, has_ipv4_loopback)
+    return [Bind(host, port, listener) for host in hosts]
+
+
+def _expanded(hosts: Sequence[str]) -> list[str]:
+    """The addresses to bind: each once, and none that a wildcard address includes. `::1` is added
+    to 127.0.0.1, because many programs resolve `localhost` to `::1` first, and some (Node.js 17 to
+    19) do not try another address."""
+    bound = dict.fromkeys(hosts)
+    if "localhost" in bound:
+        bound = dict.fromkeys("127.0.0.1" if host == "localhost" else host for host in bound)
+    if "::" in bound:
+        bound["0.0.0.0"] = None
+    if "0.0.0.0" in bound:
+        bound = {host: None for host in bound if ":" in host or host == "0.0.0.0"}
+    if "::" in bound:
+        return [host for host in bound if host in WILDCARDS]
+    if "127.0.0.1" in bound or "0.0.0.0" in bound:
+        bound["::1"] = None
+    return list(bound)
+
+
+# --- ports ----------------------------------------------------------------------------------
+
+
+def ports_of(cluster: ClusterFile, port: int) -> list[int]:
+    """All ports of the broker whose first listener has this port."""
+    return [port, *(port + other.port - other.first_port for other in _placed(cluster))]
+
+
+def _placed(cluster: ClusterFile) -> list[OtherListener]:
+    return [other for other in cluster.listeners if other.first_port]
+
+
+def forget_places(cluster: ClusterFile) -> None:
+    """Let the other listeners keep their ports when the first listener of each broker gets another
+    one. Call this before that, and `place_others` after it."""
+    for other in cluster.listeners:
+        other.first_port = 0
+
+
+def place_others(cluster: ClusterFile, first_port: int) -> None:
+    """Set the ports of new listeners, and of all after `forget_places`. The broker whose first
+    listener has `first_port` gets the port that the user gave; other ports follow in order."""
+    for other in cluster.listeners:
+        other.first_port = other.first_port or first_port
+
+
+def broker_port_problem(cluster: ClusterFile, port: int) -> str | None:
+    """Why a broker with this port on its first listener could not listen. None when it could."""
+    for bind in binds(cluster, port):
+        problem = port_problem(bind.host, bind.port)
+        if problem is not None:
+            return f"port {bind.port} {problem}"
+    return None
+
+
+def check_distinct(cluster: ClusterFile, ports: Sequence[int]) -> None:
+    """Raises UsageError when two listeners of the cluster would use the same port, or a port above
+    65535."""
+    taken = set(ports)
+    for other in cluster.listeners:
+        own = [port + other.port - other.first_port for port in ports]
+        clash = taken.intersection(own)
+        if clash or max(own) > 65535:
+            what = (
+                f"port {min(clash)} belongs to another listener" if clash else "ports end at 65535"
+            )
+            raise InvalidInput(
+                f"{option('listen')} {other.text}: its ports would be {min(own)} to {max(own)}",
+                f"{what}; each broker has a port of its own on each listener",
+                f"kcluster up --listen {_elsewhere(other, ports)}",
+            )
+        taken.update(own)
+
+
+def _elsewhere(other: OtherListener, ports: Sequence[int]) -> str:
+    port = 29092 if 29092 not in ports else 39092
+    advertised = other.text.partition("=")[2]
+    return address_text(other.host, port) + (f"={advertised}" if advertised else "")
+
+
+def checked_listeners(up: Up) -> Up:
+    """The request with `host`, `advertise` and `listen` as cluster.json stores them. Raises
+    UsageError when one is not valid. An empty text in `listen` stands for no listener."""
+    return msgspec.structs.replace(
+        up,
+        host=None if up.host is None else ",".join(split_hosts(up.host)),
+        advertise=up.advertise and check_advertise(up.advertise),
+        listen=up.listen and [parse_listen(text).text for text in up.listen if text],
+    )
+
+
+def apply_listener_options(cluster: ClusterFile, up: Up) -> None:
+    """Replace the stored options with those of `up`, which `checked_listeners` has returned. Raises
+    UsageError for addresses that this machine does not have."""
+    if up.host is not None:
+        cluster.host = up.host
+    if up.advertise is not None:
+        cluster.advertise = up.advertise
+    if up.has_containers is not None:
+        cluster.has_containers = up.has_containers
+    if up.listen is not None:
+        cluster.listeners = [parse_listen(text) for text in up.listen]
+    check_hosts(cluster)
+    cluster.bridges = bridges() if cluster.has_containers else []
+
+
+# --- addresses of this machine --------------------------------------------------------------
+
+
+def check_hosts(cluster: ClusterFile) -> None:
+    """Raises UsageError when a listener has an address that this machine does not have."""
+    for name, host in (
+        *(("host", host) for host in cluster.hosts),
+        *(("listen", other.host) for other in cluster.listeners),
+    ):
+        family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        try:
+            with socket.socket(family, socket.SOCK_STREAM) as probe:
+                probe.bind((host, 0))
+        except OSError as error:
+            if isinstance(error, socket.gaierror):
+                why = f"the name cannot be resolved: {error.strerror}"
+            elif error.errno in (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT):
+                why = f"its addresses are {', '.join(own_addresses())}"
+            else:
+                why = error.strerror or str(error)
+            raise UsageError(
+                f"{option(name)} {host}: that is not an address of this machine",
+                why,
+                f"{command(host='127.0.0.1')}, or {option('host')} 0.0.0.0 for all addresses",
+            ) from None
+
+
+def own_addresses() -> list[str]:
+    return [address for _, address in _interfaces()]
+
+
+def bridges() -> list[str]:
+    """Addresses of this machine on the networks of its containers. Raises UsageError when there are
+    none."""
+    addresses = [address for name, address in _interfaces() if BRIDGES.fullmatch(name)]
+    addresses.sort(key=lambda address: ":" in address)  # IPv4 first
+    if not addresses:
+        # The virtual machines of a Mac forward to its loopback address.
+        host = "0.0.0.0" if platform.IS_LINUX else "127.0.0.1"
+        raise UsageError(
+            f"{option('containers')}: there is no bridge of Docker or Podman on this machine",
+            "Docker is not running, or its containers are in a virtual machine (Docker Desktop) "
+            "or in a network of the user's own (rootless)",
+            f"kcluster up --no-containers --listen {host}:29092=host.docker.internal",
+        )
+    return addresses
+
+
+def _interfaces() -> Iterator[tuple[str, str]]:
+    """(interface, address) of this machine. Additional networks of Docker (`br-...`) come last,
+    because they may be removed. Link-local addresses are left out: they need an interface."""
+    import psutil  # noqa: PLC0415 - 36 ms that only few starts need
+
+    interfaces = psutil.net_if_addrs()
+    for name in sorted(interfaces, key=lambda name: (name.startswith("br-"), name)):
+        for address in interfaces[name]:
+            if address.family == socket.AF_INET or (
+                address.family == socket.AF_INET6 and "%" not in address.address
+            ):
+                yield name, address.address
+
+
+# --- notes that `up` prints -----------------------------------------------------------------
+
+
+def notes(cluster: ClusterFile) -> list[str]:
+    """How containers and other machines reach the cluster, with a warning when there is no
+    authentication. Empty when only programs on this machine can reach it."""
+    opened = [host for host in cluster.hosts if not _is_loopback(host)]
+    inner = cluster.bridges
+    if any(host in WILDCARDS for host in opened):
+        there = [
+            (bool(BRIDGES.fullmatch(name)), address)
+            for name, address in _interfaces()
+            if not _is_loopback(address) and (":" not in address or "::" in opened)
+        ]
+        inner = [address for is_bridge, address in there if is_bridge]
+        outer = [address for is_bridge, address in there if not is_bridge]
+    else:
+        outer = [host for host in opened if host != cluster.local_host]
+    # Each container reaches every address of its host, so one is enough for them.
+    routes = [("containers", address) for address in inner[:1]]
+    routes += [("other machines", address) for address in outer]
+    if cluster.advertise:
+        routes = []
+    ports = [broker.port for broker in cluster.brokers]
+    lines = [f"from {who}: {_bootstrap(address, ports)}" for who, address in routes]
+    for other in cluster.listeners:
+        if other.advertise:
+            distance = (other.advertised_port or other.port) - other.first_port
+            own = _bootstrap(other.advertise, [port + distance for port in ports])
+            lines.append(f"from where {other.advertise} leads to this machine: {own}")
+        if not _is_loopback(other.host):
+            opened.append(other.host)
+    if opened or cluster.bridges:
+        who = ["the containers of this machine"] if cluster.bridges else []
+        if any(host in WILDCARDS for host in opened):
+            who = ["every machine that can reach this one"]
+        elif opened:
+            who.append(f"every machine that can reach {', '.join(dict.fromkeys(opened))}")
+        lines += _warnings(cluster, " and ".join(who))
+    return lines
+
+
+def _warnings(cluster: ClusterFile, who: str) -> list[str]:
+    """What `who` can do, which is everyone that can connect from other machines or containers."""
+    security = cluster.security
+    if not security.mechanisms:
+        # Brokers ask for certificates only where there is no other authentication.
+        if security.has_tls and cluster.options.get("ssl.client.auth") == "required":
+            return []
+        may = "connect to" if security.has_acls else "read and write"
+        return [f"{who} can {may} this cluster: there is no authentication"]
+    warnings = []
+    unsigned = "sasl.oauthbearer.unsigned.tokens.enable"
+    if "OAUTHBEARER" in security.mechanisms and cluster.options.get(unsigned) == "true":
+        warnings.append(f"{who} can sign in as any user, also as admin: {unsigned} is true")
+    readable = [name for name in ("PLAIN", "OAUTHBEARER") if name in security.mechanisms]
+    if readable and not security.has_tls:
+        warnings.append(
+            f"without --tls, the network can read what clients sign in with by {readable[0]}"
+        )
+    if cluster.registry_port and not security.has_tls:
+        warnings.append(
+            "without --tls, the network can read what clients of the registry sign in with"
+        )
+    return warnings
+
+
+def _is_loopback(host: str) -> bool:
+    return host in ("::1", "localhost") or host.startswith("127.")
+
+
+def _bootstrap(host: str, ports: Sequence[int]) -> str:
+    return ",".join(address_text(host, port) for port in ports)

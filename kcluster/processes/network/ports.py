@@ -1,0 +1,125 @@
+"""Checks whether ports are free, and reserves ports for a cluster."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import socket
+from pathlib import Path
+from typing import BinaryIO
+
+from kcluster.world import platform
+from kcluster.world.tcp.acceptor import ABSENT
+
+CLAIMS = "/tmp/kcluster-ports-{uid}"
+"""The directory with the files that reserve ports on systems other than Linux."""
+
+
+class KeptPorts:
+    """Reserves the ports of a cluster until it is stopped, so that no other cluster takes one
+    before the brokers listen or while one of them is down.
+
+    For each port the supervisor binds a unix socket with a name in Linux's abstract namespace
+    (unix(7)). Like ports, these names are shared within a network namespace, and the kernel frees
+    them when the supervisor ends for any reason. Other systems do not have such names. There the
+    supervisor locks a file for each port, which other clusters of the same user respect."""
+
+    def __init__(self) -> None:
+        self._kept: dict[int, socket.socket | BinaryIO] = {}
+
+    def keep(self, port: int) -> bool:
+        """Reserve the port. False when another cluster has reserved it."""
+        if port in self._kept:
+            return True
+        try:
+            self._kept[port] = _claim(claim_name(port))
+        except OSError as error:
+            return error.errno not in (errno.EADDRINUSE, errno.EWOULDBLOCK)
+        return True
+
+    def give_up(self, port: int) -> None:
+        if port in self._kept:
+            self._kept.pop(port).close()
+
+    def close(self) -> None:
+        """Give up all ports."""
+        for port in list(self._kept):
+            self.give_up(port)
+
+
+def claim_name(port: int) -> str:
+    return f"kcluster-port-{port}"
+
+
+def _claim(name: str) -> socket.socket | BinaryIO:
+    """Take this name until the result is closed. Raises OSError when another process has it."""
+    if platform.IS_LINUX:
+        claim = socket.socket(socket.AF_UNIX)
+        try:
+            claim.bind(f"\0{name}")
+        except OSError:
+            claim.close()
+            raise
+        return claim
+    directory = Path(CLAIMS.format(uid=os.getuid()))
+    directory.mkdir(mode=0o700, exist_ok=True)
+    file = (directory / name.replace("/", "-")).open("ab")
+    try:
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError:
+        file.close()
+        raise
+    return file
+
+
+def port_problem(host: str, port: int, *, names_holder: bool = True) -> str | None:
+    """Why a broker could not listen there, or None. An address that this machine does not have is
+    no problem, because brokers skip it. `names_holder` looks for the process that has the port,
+    which takes long.
+
+    Linux refuses an address when another program listens on the wildcard, and the other way round.
+    macOS lets both listen (in_pcbbind in bsd/netinet/in_pcb.c of xnu), and each would get some of
+    the connections. So both addresses are tried there."""
+    for each in (host,) if platform.IS_LINUX else (host, _counterpart(host)):
+        error = _bind_error(each, port)
+        if error is None or error.errno in ABSENT:
+            continue
+        if error.errno == errno.EADDRINUSE:
+            return f"is in use{port_holder(port) if names_holder else ''}"
+        return f"cannot be used on {each}: {error.strerror}"
+    return None
+
+
+def _counterpart(host: str) -> str:
+    """The loopback address for a wildcard, and the wildcard for any other address."""
+    wildcard, loopback = ("::", "::1") if ":" in host else ("0.0.0.0", "127.0.0.1")
+    return loopback if host == wildcard else wildcard
+
+
+def _bind_error(host: str, port: int) -> OSError | None:
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    try:
+        with socket.socket(family, socket.SOCK_STREAM) as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            if family == socket.AF_INET6:
+                probe.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            probe.bind((host, port))
+            # With SO_REUSEADDR two sockets may bind the port, but only one can listen.
+            probe.listen(1)
+    except OSError as error:
+        return error
+    return None
+
+
+def port_holder(port: int) -> str:
+    """The process that uses the port, as " (pid 812, java)". Empty when that cannot be found."""
+    try:
+        import psutil  # noqa: PLC0415 - takes 36 ms
+
+        for connection in psutil.net_connections("tcp"):
+            if connection.status == "LISTEN" and connection.laddr.port == port and connection.pid:
+                return f" (pid {connection.pid}, {psutil.Process(connection.pid).name()})"
+    except Exception:  # the error message is useful without it, too
+        return ""
+    return ""

@@ -1,0 +1,87 @@
+"""Chooses the port of the schema registry, and holds its listening sockets.
+
+The supervisor holds the sockets, and passes them to each registry process. So no other program can
+take the port, and requests wait in the backlog while the registry is restarted.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Collection
+from typing import Final
+
+from kcluster.errors import UsageError
+from kcluster.processes.network.listeners import all_hosts
+from kcluster.processes.network.ports import KeptPorts, port_holder, port_problem
+from kcluster.supervisor_client.find import ClusterFile
+from kcluster.supervisor_client.wording import ANY_PORT
+from kcluster.world.tcp.acceptor import ABSENT, BACKLOG
+
+FIRST_PORT: Final = 8081
+"""The default port of Confluent's Schema Registry."""
+
+
+class RegistryPort:
+    """The port of one cluster's registry. It is reserved until `close`."""
+
+    def __init__(self) -> None:
+        self._kept_ports = KeptPorts()
+        self._sockets: list[socket.socket] = []
+
+    def set_up(self, cluster: ClusterFile, others: Collection[int], *, is_any_port: bool) -> None:
+        """Listen on the port that the cluster has stored. Without one, listen on the first free
+        port that is not among those of `others`, and store it. The same happens with `is_any_port`
+        when the stored port is in use; otherwise that raises UsageError."""
+        if port := cluster.registry_port:
+            problem = self._take(cluster, port)
+            if problem is None:
+                return
+            if not is_any_port:
+                what = f"port {port} {problem}{port_holder(port)}"
+                raise UsageError(what, "the schema registry needs it", ANY_PORT.text)
+        for port in range(FIRST_PORT, 65536):
+            if port not in others and self._take(cluster, port) is None:
+                return
+        raise UsageError(f"no free port above {FIRST_PORT}", "the schema registry needs one")
+
+    def _take(self, cluster: ClusterFile, port: int) -> str | None:
+        """Returns why the port cannot be used, or None when it is the cluster's now."""
+        if not self._kept_ports.keep(port):
+            return "belongs to another cluster or to a broker"
+        if is_free(cluster, port):
+            cluster.registry_port = port
+            try:
+                self.listen(cluster)
+                return None
+            except OSError:
+                pass  # another program has taken it in the meantime
+        self._kept_ports.give_up(port)
+        return "is in use"
+
+    def listen(self, cluster: ClusterFile) -> list[socket.socket]:
+        """The listening sockets, which are opened if necessary. Raises OSError. An address that
+        this machine does not have is skipped, as brokers do."""
+        for host in [] if self._sockets else all_hosts(cluster):
+            family = socket.AF_INET6 if ":" in host else socket.AF_INET
+            try:
+                where = host, cluster.registry_port
+                self._sockets.append(socket.create_server(where, family=family, backlog=BACKLOG))
+            except OSError as error:
+                if error.errno not in ABSENT:
+                    self.stop_listening()
+                    raise
+        return self._sockets
+
+    def stop_listening(self) -> None:
+        """Refuse connections until the next `listen`."""
+        while self._sockets:
+            self._sockets.pop().close()
+
+    def close(self) -> None:
+        self.stop_listening()
+        self._kept_ports.close()
+
+
+def is_free(cluster: ClusterFile, port: int) -> bool:
+    """Whether the registry of this cluster could listen on the port."""
+    return not any(port_problem(host, port, names_holder=False) for host in all_hosts(cluster))

@@ -1,0 +1,48 @@
+"""Gives the state machine of a broker what it needs to let clients authenticate."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from pathlib import Path
+from random import SystemRandom
+
+from kcluster.core.broker.broker import BrokerCore
+from kcluster.processes.datadir.token_keys import SETTING, TokenKeys
+from kcluster.processes.servers.server import ServerRuntime
+from kcluster.world.slow_work import SlowWork
+
+SECRET_BYTES = 32
+
+
+def require_authentication(core: BrokerCore, runtime: ServerRuntime, security_dir: Path) -> None:
+    """Raises UsageError when the file with the keys for tokens cannot be used."""
+    has_tokens = "OAUTHBEARER" in core.state.security.mechanisms
+    url = core.state.settings.text(SETTING) if has_tokens else ""
+    try:
+        secret = salt_secret(security_dir)
+    except OSError as error:  # the broker also has to start on a full disk
+        runtime.write_log(f"salts for unknown users will change at the next start: {error}")
+        secret = os.urandom(SECRET_BYTES)
+    core.require_authentication(
+        SystemRandom(),
+        SlowWork(runtime.loop, runtime.post).begin,
+        TokenKeys(url, runtime.write_log).read,
+        secret.hex(),
+    )
+
+
+def salt_secret(security_dir: Path) -> bytes:
+    """The secret from which all brokers of a cluster make up the salts of unknown users. The first
+    broker that needs it writes it to a file. Raises OSError."""
+    security_dir.mkdir(0o700, exist_ok=True)
+    fd = os.open(security_dir / "salts.key", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    try:
+        fcntl.flock(fd, fcntl.LOCK_EX)
+        secret = os.read(fd, SECRET_BYTES)
+        if len(secret) < SECRET_BYTES:
+            secret = os.urandom(SECRET_BYTES)
+            os.pwrite(fd, secret, 0)
+        return secret
+    finally:
+        os.close(fd)

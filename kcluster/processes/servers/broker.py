@@ -1,0 +1,139 @@
+"""The broker process, from start to exit: reads its data directory, opens its listeners, and runs
+`BrokerCore`."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+from random import Random
+
+from kcluster.basics.model import address_text
+from kcluster.config import LONG_MAX, Settings
+from kcluster.core.broker.broker import BrokerCore
+from kcluster.core.turn import Turn
+from kcluster.processes.servers import recovering
+from kcluster.processes.servers.server import ServerArguments, ServerRuntime, main_of
+from kcluster.processes.servers.shutdown_marker import record_reported, restart_kind
+from kcluster.wire.bus.servers import Recovering
+from kcluster.world import platform
+from kcluster.world.descriptors import shares
+from kcluster.world.shortages import find_shortages
+from kcluster.world.tcp.kafka_server import KafkaServer
+
+REGISTRATION_POLL_S = 0.1
+"""How often a broker whose machine has failed checks whether it has registered again."""
+
+
+def run(arguments: ServerArguments) -> int:
+    platform.name_process(f"kc-broker-{arguments.id}")
+    runtime = ServerRuntime(arguments)
+    data_dir = Path(arguments.data_dir)
+    boot_id = platform.boot_id(portable=arguments.is_portable)
+    restart = restart_kind(data_dir, boot_id)
+    settings = Settings(arguments.options)
+    world = runtime.world
+    world.server = KafkaServer(
+        arguments.binds,
+        runtime.loop,
+        world.disk,
+        request_bytes_max=settings.int("socket.request.max.bytes"),
+        queued_bytes_max=limit(settings.int("queued.max.request.bytes") or -1),
+        connections_max=lambda: settings.int("max.connections"),
+        descriptors_max=lambda: shares(platform.file_limit()).clients,
+        idle_ms=limit(settings.int("connections.max.idle.ms")),
+        has_authentication=bool(arguments.security.mechanisms),
+        authentication_bytes_max=limit(settings.int("sasl.server.max.receive.size")),
+        say=runtime.write_log,
+    )
+    if arguments.security.has_tls:
+        _use_tls(world.server, arguments, settings)
+    settings.identity = identity(arguments)
+    core = BrokerCore(
+        arguments.id,
+        arguments.incarnation,
+        arguments.advertise,
+        world.server.port,
+        runtime.endpoint,
+        world,
+        settings,
+        Random(),
+        restart,
+        arguments.rack or None,
+        stopwatch=time.perf_counter_ns,
+    )
+    # CPU time, because elapsed time would include other programs on a busy machine.
+    core.admission.stopwatch = time.thread_time_ns
+    core.state.security = arguments.security
+    if arguments.security.mechanisms:
+        from kcluster.processes.servers.authentication import require_authentication  # noqa: PLC0415 - rarely needed
+
+        require_authentication(core, runtime, Path(arguments.security_dir))
+    server = world.server
+    core.status.meter = lambda: (server.meter.read(), len(server.connections))
+    core.status.shortages = lambda: find_shortages(server, world.volume())
+    if server.absent:
+        runtime.write_log(
+            f"does not listen on {', '.join(server.absent)}: not an address of this machine"
+        )
+    runtime.write_log(
+        f"broker {arguments.id} starts after a {restart} end, on port {world.server.port}"
+    )
+
+    def check_registration() -> None:
+        if core.epoch >= 0:
+            record_reported(data_dir, boot_id)
+        else:
+            runtime.loop.call_later(REGISTRATION_POLL_S, check_registration)
+
+    if restart == "lossy":
+        runtime.loop.call_later(REGISTRATION_POLL_S, check_registration)
+
+    def start(turn: Turn) -> None:
+        def report(done_bytes: int, total_bytes: int) -> None:
+            runtime.send_to_supervisor(
+                Recovering(arguments.id, arguments.incarnation, done_bytes, total_bytes)
+            )
+
+        with recovering.report_progress(world.disk, data_dir, report):
+            core.start(turn)
+
+    return runtime.run(core, begin=start, stood_still_ms=settings.int("broker.session.timeout.ms"))
+
+
+def _use_tls(server: KafkaServer, arguments: ServerArguments, settings: Settings) -> None:
+    from kcluster.config.principal_rules import parse_rules, user_of  # noqa: PLC0415 - rarely used
+    from kcluster.wire.certificate_names import subject_of  # noqa: PLC0415
+    from kcluster.world.tcp.handshakes import Certificates  # noqa: PLC0415
+
+    # As in Kafka (ChannelBuilders.create), clients that authenticate show no certificate.
+    client_auth = "none" if arguments.security.mechanisms else settings.text("ssl.client.auth")
+    # Stored rules may be invalid. They then refuse certificates, and do not stop the broker.
+    rules = settings.text("ssl.principal.mapping.rules")
+    server.encrypt(
+        Certificates(Path(arguments.security_dir), client_auth),
+        lambda certificate: user_of(parse_rules(rules), subject_of(certificate)),
+    )
+
+
+def limit(value: int) -> int:
+    """Converts a setting of Kafka, where a negative number means no limit."""
+    return value if value >= 0 else LONG_MAX
+
+
+def identity(arguments: ServerArguments) -> dict[str, str]:
+    """The value of `Settings.identity`: settings that follow from the arguments."""
+    protocol = arguments.security.protocol
+    listeners = [f"{protocol}://{address_text(bind.host, bind.port)}" for bind in arguments.binds]
+    return {
+        "advertised.listeners": f"{protocol}://{address_text(arguments.advertise, arguments.port)}",
+        "broker.id": str(arguments.id),
+        "broker.rack": arguments.rack,
+        "listeners": ",".join(listeners),
+        "log.dirs": arguments.data_dir,
+        "node.id": str(arguments.id),
+        "process.roles": "broker",
+    }
+
+
+if __name__ == "__main__":
+    main_of(run)

@@ -1,0 +1,45 @@
+"""The coordinator process, which runs `ControllerCore` from its start to its exit."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from random import Random
+
+from kcluster.config import Settings
+from kcluster.core.controller.controller import ControllerCore
+from kcluster.processes.servers.server import ServerArguments, ServerRuntime, main_of
+from kcluster.world import platform
+
+
+def run(arguments: ServerArguments) -> int:
+    platform.name_process("kc-coordinator")
+    runtime = ServerRuntime(arguments)
+    settings = Settings(arguments.options)
+    core = ControllerCore(
+        arguments.incarnation,
+        runtime.world,
+        settings,
+        Random(),
+        arguments.expected_brokers,
+        arguments.cluster_id,
+        # The data directories of the brokers lie beside this one.
+        ignores_case=platform.ignores_case(arguments.data_dir),
+    )
+    if arguments.security.mechanisms:
+        from kcluster.processes.servers import first_user  # noqa: PLC0415 - rarely needed
+
+        core.first_users = lambda image: first_user.missing(image, Path(arguments.security_dir))
+    # The first turn loads the metadata log, so there is nothing to begin with.
+    return runtime.run(core, begin=lambda turn: None, stood_still_ms=unnoticed_ms(settings))
+
+
+def unnoticed_ms(settings: Settings) -> int:
+    """How long the coordinator may stand still before it gives all brokers a full session.
+
+    The whole machine may have stood still, and the brokers with it. The last heartbeat of a broker
+    may have been a third of a session before that, and the next one needs some time to arrive."""
+    return settings.int("broker.session.timeout.ms") // 3
+
+
+if __name__ == "__main__":
+    main_of(run)

@@ -1,0 +1,83 @@
+"""The process of the schema registry, from start to exit. `registry_process.py` has the
+supervisor's side.
+
+The zygote imports this module. The registry's own code is imported after the fork, so that the
+start of the brokers does not wait for it.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import socket
+import threading
+from pathlib import Path
+from typing import Final
+
+from kcluster.processes.servers.server import ServerArguments, main_of
+from kcluster.world import platform
+
+LISTENERS_MAX: Final = 253
+"""Linux passes at most this many descriptors in one message (SCM_MAX_FD in unix(7))."""
+
+EXIT_ORPHANED: Final = 1
+
+
+def run(arguments: ServerArguments) -> int:
+    platform.name_process("kc-registry")
+    log = logging.StreamHandler()
+    log.setFormatter(_LogLines())
+    logging.basicConfig(level=logging.INFO, handlers=[log])
+    supervisor = socket.socket(socket.AF_UNIX)
+    supervisor.connect(arguments.endpoint)
+
+    from kcluster.client.transport.connect import Target  # noqa: PLC0415 - see above
+    from kcluster.registry.server import serve  # noqa: PLC0415
+    from kcluster.supervisor_client.find import read_cluster  # noqa: PLC0415
+    from kcluster.wire.security import Security  # noqa: PLC0415
+
+    directory = Path(arguments.data_dir).parent
+    cluster = read_cluster(directory)
+    assert cluster is not None
+    allowed = cluster.options.get("schema.registry.allowed.hosts", "")
+    gate = None
+    if cluster.security != Security():
+        from kcluster.registry.access import Gate  # noqa: PLC0415 - it imports ssl
+
+        gate = Gate(directory, cluster)
+
+    _, descriptors, _, _ = socket.recv_fds(supervisor, 1, LISTENERS_MAX)
+    threading.Thread(target=_end_with, args=(supervisor,), daemon=True).start()
+
+    def ready() -> None:
+        logging.getLogger("kcluster.registry").info("serves %s", cluster.registry_url)
+        supervisor.sendall(b".")
+
+    serve(
+        [socket.socket(fileno=each) for each in descriptors],
+        # As the cluster's owner, over ZeroMQ, to which no authentication, ACL or quota applies.
+        lambda: Target(cluster=cluster.name),
+        tls=gate.tls if gate is not None else None,
+        check=gate.check if gate is not None else None,
+        names=[*cluster.hosts, cluster.advertise, *allowed.split(",")],
+        on_ready=ready,
+    )
+
+
+def _end_with(supervisor: socket.socket) -> None:
+    """End this process when the supervisor has ended, also where the kernel does not do that."""
+    try:
+        supervisor.recv(1)
+    finally:
+        os._exit(EXIT_ORPHANED)
+
+
+class _LogLines(logging.Formatter):
+    """Begins each message with the time in ms, by which `kcluster logs` merges the logs."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        return f"{int(record.created * 1000)} {super().format(record)}"
+
+
+if __name__ == "__main__":
+    main_of(run)

@@ -1,0 +1,262 @@
+"""The common part of all server processes, from their fork or exec to their exit.
+
+    enter           sets up session, signals and file limits; the process ends with the supervisor
+    ServerRuntime   locks the data directory, opens the bus, and runs the core until it has stopped
+    leave           runs both, and turns errors into an exit code
+
+The supervisor passes all arguments as one `ServerArguments`. The process then reports the address
+of its inbox (`Bound`), that it is ready (`Ready`), and why it cannot go on (`Failed`).
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+import time
+import traceback
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Protocol
+
+import msgspec
+
+from kcluster.basics.model import COORDINATOR, SUPERVISOR
+from kcluster.config.settings import Settings
+from kcluster.core import traces
+from kcluster.core.traces import Trace
+from kcluster.core.turn import Core, Event, Received, Send, Turn
+from kcluster.errors import KclusterError, UsageError
+from kcluster.processes.datadir.small_files import make_private, write_lock
+from kcluster.processes.inherited import reset_signals
+from kcluster.processes.supervisor.server_process import EXIT_REFUSED
+from kcluster.wire.bus.faults import FaultsSet, SetFaults
+from kcluster.wire.bus.servers import Bound, Failed, ProcessState, Recovering, Stop, Traced
+from kcluster.wire.security import Security
+from kcluster.world import platform
+from kcluster.world.bus import Bus
+from kcluster.world.disk import RealDisk
+from kcluster.world.epoll_loop import new_loop
+from kcluster.world.faulty_disk import FaultyDisk
+from kcluster.world.synced_sizes import SYNCED_FILE
+from kcluster.world.tcp.acceptor import Bind
+from kcluster.world.trace_log import TraceLog
+from kcluster.world.turn_driver import EXIT_BUG, TurnDriver
+from kcluster.world.world import RealWorld
+
+FAULT_INJECTION = "fault.injection.enable"
+
+PARENT_POLL_S = 0.5
+"""How often a process checks that its parent still runs, on systems that do not signal that."""
+
+LAST_MESSAGES_MS = 200
+"""How long a process that has failed waits until its last messages are sent."""
+
+
+class ServerArguments(msgspec.Struct, frozen=True):
+    """All arguments of a server process."""
+
+    id: int
+    """Broker id, or COORDINATOR."""
+    incarnation: int
+    data_dir: str
+    log_path: str
+    endpoint: str
+    supervisor: ProcessState
+    binds: list[Bind] = []
+    """The sockets on which a broker accepts Kafka clients."""
+    port: int = 0
+    """The port of its first listener."""
+    advertise: str = ""
+    """The host name with which a broker registers, for clients on this machine."""
+    rack: str = ""
+    """The rack of a broker; empty when it has none."""
+    options: dict[str, str] = {}
+    expected_brokers: list[int] = []
+    cluster_id: str = ""
+    """The id that the coordinator gives the cluster. Empty when it keeps its present id."""
+    security: Security = Security()
+    security_dir: str = ""
+    """The directory with the certificates and keys of the cluster."""
+    parent: int = 0
+    """The pid of the parent process. The server ends when that has ended."""
+    is_portable: bool = False
+    """Whether to use the fall-backs for systems other than Linux: there, and in tests."""
+
+
+def enter(arguments: ServerArguments) -> None:
+    """Set up a new process. Must be called before anything else."""
+    platform.new_session()
+    is_killed_with_parent = not arguments.is_portable and platform.die_with_parent(arguments.parent)
+    if not is_killed_with_parent and os.getppid() != arguments.parent:
+        os._exit(EXIT_BUG)  # the parent has ended already
+    reset_signals()
+    platform.raise_file_limit()
+    platform.widen_file_table()
+    platform.keep_freed_memory()
+
+
+class StoppingCore(Core, Protocol):
+    """A state machine that says when its process may end."""
+
+    @property
+    def has_stopped(self) -> bool: ...
+
+
+class ServerRuntime:
+    """Creates the `RealWorld` of a server process and runs its core."""
+
+    def __init__(self, arguments: ServerArguments) -> None:
+        self.arguments = arguments
+        directory = Path(arguments.data_dir)
+        directory.mkdir(parents=True, exist_ok=True)
+        if arguments.id == COORDINATOR:
+            make_private(directory)
+        lock = platform.lock_directory(directory)
+        if lock is None:
+            raise UsageError(f"{arguments.data_dir} is in use by another process")
+        self._locks = lock, write_lock(directory / "lock")
+        self.loop = new_loop()
+        self.log = TraceLog(arguments.log_path)
+        self.bus = Bus(
+            arguments.id,
+            arguments.incarnation,
+            arguments.endpoint,
+            self.loop,
+            supervisor=arguments.supervisor,
+        )
+        self.world = RealWorld(
+            arguments.data_dir,
+            self.loop,
+            bus=self.bus,
+            log=self.log,
+            disk_type=_disk_type(arguments),
+        )
+        if isinstance(self.world.disk, FaultyDisk):
+            self.world.disk.follow_failpoints()
+        self.world.on_traces = self._send_traces
+        self.bus.on_faults = self._set_faults
+        self._driver: TurnDriver | None = None
+
+    @property
+    def endpoint(self) -> str:
+        return self.bus.endpoint
+
+    def post(self, event: Event) -> None:
+        """Pass an event to the core, which must be running."""
+        assert self._driver is not None, "an event came before the core was started"
+        self._driver.post(event)
+
+    def write_log(self, text: str) -> None:
+        """Write a line to the log file of this process."""
+        self.log.write(self.world.clock()[1], [text])
+
+    def run(
+        self,
+        core: StoppingCore,
+        begin: Callable[[Turn], None] | None,
+        stood_still_ms: int,
+    ) -> int:
+        """Run the core until it has stopped, close the files and sockets, and return the exit code.
+        A failure of the core ends the process at once."""
+        arguments = self.arguments
+        self.send_to_supervisor(Bound(arguments.id, arguments.incarnation, self.endpoint))
+
+        def after_turn() -> None:
+            if core.has_stopped:
+                self.loop.stop()
+
+        driver = TurnDriver(
+            core,
+            self.world,
+            self.loop,
+            stood_still_ms=stood_still_ms,
+            on_bug=self._bug,
+            after_turn=after_turn,
+        )
+        self._driver = driver
+        self.loop.add_signal_handler(signal.SIGTERM, self._request_stop)
+        self.loop.add_signal_handler(signal.SIGINT, self._request_stop)
+        driver.start(begin)
+        if arguments.is_portable:
+            self.loop.call_later(PARENT_POLL_S, self._check_parent)
+        TurnDriver.freeze()
+        if not core.has_stopped:
+            self.loop.run_forever()
+        driver.stop()
+        self.world.close()
+        self.log.close()
+        return 0
+
+    def send_to_supervisor(self, message: Bound | Failed | Recovering | FaultsSet) -> None:
+        self.bus.send([Send(SUPERVISOR, message)])
+
+    def _set_faults(self, message: SetFaults) -> None:
+        from kcluster.world.faults import carry_out  # noqa: PLC0415 - rarely needed
+
+        carry_out(self.world, message.faults)
+        self.send_to_supervisor(FaultsSet(message.revision))
+
+    def _send_traces(self, wall_ms: int, found: Sequence[Trace]) -> None:
+        """Send traces to the supervisor, which turns them into events."""
+        message = Traced(wall_ms, time.monotonic_ns())
+        self.bus.send([Send(SUPERVISOR, message, [traces.encode(found)])])
+
+    def _request_stop(self) -> None:
+        """SIGTERM causes a controlled shutdown, as the message `Stop` of the supervisor does."""
+        self.post(Received(SUPERVISOR, self.arguments.supervisor.incarnation, Stop(True)))
+
+    def _bug(self, error: BaseException) -> None:
+        """An unexpected error: report it and exit at once. Acknowledged records are on disk
+        already, and nothing that the failed turn has computed may be sent."""
+        is_refused = isinstance(error, UsageError)
+        reason = str(error) if is_refused else f"{type(error).__name__}: {error}"
+        self.write_log(f"fatal: {reason}")
+        if not is_refused:
+            traceback.print_exception(error, file=sys.stderr)
+        sys.stderr.flush()
+        self.send_to_supervisor(Failed(self.arguments.id, self.arguments.incarnation, reason))
+        self.bus.close(LAST_MESSAGES_MS)
+        os._exit(EXIT_REFUSED if is_refused else EXIT_BUG)
+
+    def _check_parent(self) -> None:
+        if os.getppid() != self.arguments.parent:
+            os._exit(EXIT_BUG)
+        self.loop.call_later(PARENT_POLL_S, self._check_parent)
+
+
+def leave(run: Callable[[ServerArguments], int], arguments: ServerArguments) -> int:
+    """Run a server from `enter` on, and return its exit code. Errors are written to its log."""
+    try:
+        enter(arguments)
+        return run(arguments)
+    except (KclusterError, OSError) as error:
+        print(f"cannot run: {error}", file=sys.stderr, flush=True)  # noqa: T201 - its log
+        return EXIT_REFUSED
+    except Exception:
+        traceback.print_exc()
+        sys.stderr.flush()
+        return EXIT_BUG
+
+
+def main_of(run: Callable[[ServerArguments], int]) -> None:
+    """`python -m kcluster.processes.<server> <arguments as JSON>` starts a server without a
+    zygote."""
+    arguments = msgspec.json.decode(sys.argv[1], type=ServerArguments)
+    code = leave(run, arguments)
+    sys.stderr.flush()
+    os._exit(code)
+
+
+def has_faulty_disks(options: Mapping[str, str]) -> bool:
+    """Whether the disks of a cluster with these broker settings can have faults."""
+    return Settings(options).bool(FAULT_INJECTION)
+
+
+def _disk_type(arguments: ServerArguments) -> type[RealDisk]:
+    """`FaultyDisk`, unless the cluster has `fault.injection.enable=false`."""
+    if has_faulty_disks(arguments.options):
+        return FaultyDisk
+    # This process will not keep the file, so a later one must not use it.
+    Path(arguments.data_dir, SYNCED_FILE).unlink(missing_ok=True)
+    return RealDisk

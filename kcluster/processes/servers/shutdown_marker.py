@@ -1,0 +1,56 @@
+"""Finds out whether a broker's data directory may have lost records since the last process ended.
+
+Two small files in the directory say that: the marker of a clean stop, and the id of the boot under
+which the broker last ran. After a crash of the process alone, the kernel still has all that it
+wrote. After a reboot, data that was not synced may be lost.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from kcluster.processes.datadir.small_files import replace_file
+
+CLEAN_MARKER = ".kafka_cleanshutdown"
+"""The broker writes this file at a clean stop, when all its data is synced."""
+
+BOOT_ID_FILE = ".kcluster_boot_id"
+
+
+_LOSSY = "\nlossy"
+
+
+def restart_kind(directory: Path, boot_id: str) -> str:
+    """Returns clean, crash or lossy. Call it once at each start, while the directory is locked. The
+    broker removes the marker before it writes anything else.
+
+    The result stays lossy at further starts until `record_reported` is called. Otherwise a broker
+    that ends before it has registered would be trusted at its next start (INV-11)."""
+    boot_file = directory / BOOT_ID_FILE
+    marker = directory / CLEAN_MARKER
+    try:
+        last = boot_file.read_text()
+    except FileNotFoundError:
+        last = ""
+    if marker.exists() or not (last or any(entry.is_dir() for entry in directory.iterdir())):
+        kind = "clean"
+    else:
+        # Without a boot id, nobody knows whether the machine has booted.
+        kind = "crash" if boot_id and last == boot_id else "lossy"
+    now = boot_id + _LOSSY if kind == "lossy" else boot_id
+    if last != now:
+        # Sync this before the broker writes anything. Otherwise a power failure could later look
+        # like a crash of the process.
+        replace_file(boot_file, now.encode(), durable=True)
+    return kind
+
+
+def distrust(directory: Path) -> None:
+    """Make the next start count as lossy, unless the broker was stopped cleanly. Used for copies of
+    a cluster, whose files may have changed while they were copied."""
+    (directory / BOOT_ID_FILE).unlink(missing_ok=True)
+
+
+def record_reported(directory: Path, boot_id: str) -> None:
+    """Call this when the controller has recorded that the broker's restart was lossy."""
+    replace_file(directory / BOOT_ID_FILE, boot_id.encode(), durable=True)

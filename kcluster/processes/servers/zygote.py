@@ -1,0 +1,282 @@
+"""A process that has imported the code of the servers, and forks each server from itself.
+
+On Linux, the kernel makes the supervisor the parent of each server:
+
+    supervisor --fork--> zygote --fork--> (middle) --fork--> server
+        ^                                  exits at once        |
+        '-------- the supervisor is a subreaper (prctl(2)) -----'
+
+So the supervisor receives the server's exit status, and the kernel ends the server when the
+supervisor ends. Other systems can do neither. There the zygote stays the parent, and is the guard
+of the servers:
+
+    supervisor --fork--> zygote --fork, or a new interpreter--> server
+        ^                   |
+        '---- Ended --------'  when a server has ended
+
+When the supervisor has ended, the guard kills all servers, also those that are paused.
+
+The supervisor forks the zygote before it creates a ZeroMQ context or a thread, because neither
+works after a fork. The zygote then imports the code of the servers, while the supervisor imports
+its own. It receives requests over a socketpair, each as one line of JSON, and responds in the same
+way. `spawner.py` has the supervisor's side.
+"""
+
+from __future__ import annotations
+
+import gc
+import importlib
+import os
+import select
+import signal
+import socket
+import subprocess
+import sys
+import time
+import traceback
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, NoReturn
+
+import msgspec
+
+from kcluster.basics import interpreter
+from kcluster.processes.inherited import close_input_and_output
+from kcluster.processes.servers.server import ServerArguments, leave
+from kcluster.world import platform
+from kcluster.world.turn_driver import EXIT_BUG
+
+ENTRIES = {
+    "coordinator": "kcluster.processes.servers.coordinator",
+    "broker": "kcluster.processes.servers.broker",
+    "compactor": "kcluster.processes.servers.compactor",
+}
+"""By kind of process: the module whose function `run` it executes."""
+
+READ_BYTES = 1 << 16
+
+REPARENT_POLL_S = 0.0002
+
+
+class Start(msgspec.Struct, frozen=True, tag=True):
+    """Requests a process that runs `<entry>.run(arguments)`. Its output goes to its log file."""
+
+    entry: str
+    """The name of the module."""
+    arguments: ServerArguments
+    may_fork: bool = True
+    """Otherwise the guard starts a new interpreter."""
+
+
+class Speak(msgspec.Struct, frozen=True, tag=True):
+    """Sets the file to which the zygote writes its own errors."""
+
+    log_path: str
+
+
+class Started(msgspec.Struct, frozen=True, tag=True):
+    """The response to `Start`."""
+
+    pid: int
+    """0 when the system could not create a process."""
+
+
+class Ended(msgspec.Struct, frozen=True, tag=True):
+    """A child of the guard has ended, with this `status` of waitpid(2)."""
+
+    pid: int
+    status: int
+
+
+_decoder: msgspec.json.Decoder[Start | Speak] = msgspec.json.Decoder(Start | Speak)
+
+
+def run(channel: socket.socket, supervisor: int, entries: Sequence[str], *, is_guard: bool) -> int:
+    """Run the zygote until the supervisor has closed the connection, or has ended."""
+    platform.name_process("kc-zygote")
+    platform.new_session()
+    if not is_guard and not platform.die_with_parent(supervisor):
+        return 1
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    # The starter reads the supervisor's output to its end, so the zygote must not keep it open.
+    close_input_and_output()
+    children = GuardedChildren(channel) if is_guard else OrphanedChildren(supervisor)
+    try:
+        _serve_requests(channel, children, list(entries))
+    except ConnectionError:
+        pass  # the supervisor has ended
+    finally:
+        children.close()
+    return 0
+
+
+def _serve_requests(
+    channel: socket.socket, children: GuardedChildren | OrphanedChildren, entries: list[str]
+) -> None:
+    unread = b""
+    while True:
+        # Import the next module only while no request waits. So the coordinator starts before the
+        # code of the brokers is imported.
+        while entries and not select.select([channel], [], [], 0)[0]:
+            importlib.import_module(entries.pop(0))
+        children.await_request(channel)
+        data = channel.recv(READ_BYTES)
+        if not data:
+            return
+        *lines, unread = (unread + data).split(b"\n")
+        for line in lines:
+            match _decoder.decode(line):
+                case Speak(log_path):
+                    _redirect(log_path, 2)
+                case Start() as start:
+                    importlib.import_module(start.entry)
+                    if start.arguments.security.has_tls:
+                        importlib.import_module("kcluster.world.tcp.handshakes")
+                    if start.arguments.security.mechanisms and start.entry == ENTRIES["broker"]:
+                        importlib.import_module("kcluster.processes.servers.authentication")
+                    # The garbage collector does not touch frozen objects, so their memory stays
+                    # shared between the servers. A collection before that would take 20 ms and free
+                    # little.
+                    gc.freeze()
+                    try:
+                        pid = children.start(start)
+                    except OSError:
+                        pid = 0
+                    respond(channel, Started(pid))
+
+
+def respond(channel: socket.socket, message: Started | Ended) -> None:
+    channel.sendall(msgspec.json.encode(message) + b"\n")
+
+
+class OrphanedChildren:
+    """Servers on Linux: they become children of the supervisor."""
+
+    def __init__(self, supervisor: int) -> None:
+        self._supervisor = supervisor
+
+    def await_request(self, channel: socket.socket) -> None:
+        """Nothing else is to be done, so the next read may wait."""
+
+    def start(self, start: Start) -> int:
+        """The process in the middle exits at once, so that the kernel gives the server a new
+        parent."""
+        reader, writer = os.pipe()
+        middle = os.fork()
+        if middle == 0:
+            try:
+                middle = os.getpid()
+                pid = os.fork()
+                if pid == 0:
+                    self._await_parent(middle)
+                    _become(start)
+                os.write(writer, str(pid).encode())
+            finally:
+                os._exit(0)
+        os.close(writer)
+        pid = int(os.read(reader, 32) or b"0")
+        os.close(reader)
+        os.waitpid(middle, 0)
+        return pid
+
+    def _await_parent(self, middle: int) -> None:
+        while (parent := os.getppid()) != self._supervisor:
+            if parent != middle:
+                os._exit(1)  # the supervisor has ended
+            time.sleep(REPARENT_POLL_S)
+
+    def close(self) -> None:
+        """The kernel ends the servers with the supervisor."""
+
+
+class GuardedChildren:
+    """Servers on other systems: the zygote reports their ends, and kills them at its own end."""
+
+    def __init__(self, channel: socket.socket) -> None:
+        self._channel = channel
+        self._pids: set[int] = set()
+        # Python writes to this pipe when a child has ended, so that `select` returns.
+        self._signals, writer = os.pipe()
+        os.set_blocking(writer, False)
+        signal.set_wakeup_fd(writer, warn_on_full_buffer=False)
+        signal.signal(signal.SIGCHLD, lambda *_: None)
+
+    def await_request(self, channel: socket.socket) -> None:
+        """Report the ends of children until a request arrives."""
+        both = [channel.fileno(), self._signals]
+        while channel.fileno() not in select.select(both, [], [])[0]:
+            os.read(self._signals, READ_BYTES)
+            self._report_ends()
+
+    def _report_ends(self) -> None:
+        while self._pids:
+            pid, status = os.waitpid(-1, os.WNOHANG)
+            if not pid:
+                return
+            self._pids.discard(pid)
+            respond(self._channel, Ended(pid, status))
+
+    def start(self, start: Start) -> int:
+        if start.may_fork and platform.may_fork():
+            pid = os.fork()
+            if pid == 0:
+                signal.set_wakeup_fd(-1)
+                _become(start)
+        else:
+            pid = start_interpreter(start.entry, start.arguments)
+        self._pids.add(pid)
+        return pid
+
+    def close(self) -> None:
+        """Kill all servers. Their pids cannot belong to other programs, because a process keeps its
+        pid until `_report_ends` has collected its status."""
+        for pid in self._pids:
+            os.kill(pid, signal.SIGKILL)
+
+
+def _become(start: Start) -> NoReturn:
+    """Turn this process, which was just forked, into the server."""
+    code = EXIT_BUG
+    try:
+        gc.enable()
+        _redirect(start.arguments.log_path, 1, 2)
+        os.closerange(3, 256)
+        code = leave(importlib.import_module(start.entry).run, start.arguments)
+        sys.stdout.flush()
+        sys.stderr.flush()
+    except BaseException:
+        traceback.print_exc()
+    finally:
+        os._exit(code)
+
+
+def start_interpreter(entry: str, arguments: ServerArguments) -> int:
+    """Start a server that shares nothing with this process. The caller has to collect its exit
+    status."""
+    command = interpreter.command(entry, msgspec.json.encode(arguments).decode())
+    with Path(arguments.log_path).open("ab") as log:
+        return _start_process(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+
+def start_itself(channel: socket.socket, entries: Sequence[str]) -> int:
+    """Start the guard as a new interpreter, when the supervisor may not fork it."""
+    command = interpreter.command(__name__, str(channel.fileno()), *entries)
+    return _start_process(command, pass_fds=[channel.fileno()])
+
+
+def _start_process(command: Sequence[str], **options: Any) -> int:
+    process = subprocess.Popen(command, env=interpreter.environment(), **options)
+    process.returncode = 0  # `Popen` must not collect it
+    return process.pid
+
+
+def _redirect(log_path: str, *descriptors: int) -> None:
+    log = os.open(log_path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
+    for descriptor in descriptors:
+        os.dup2(log, descriptor)
+    os.close(log)
+
+
+if __name__ == "__main__":
+    sys.exit(run(socket.socket(fileno=int(sys.argv[1])), os.getppid(), sys.argv[2:], is_guard=True))

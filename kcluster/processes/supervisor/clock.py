@@ -1,0 +1,104 @@
+"""Moves the clock of a running cluster forward (`core/cluster_clock.py`).
+
+supervisor --MoveClock--> controller, which stores the jump and tells the brokers
+           --MoveClock--> each running broker, which does what is due at the new time
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+from kcluster.basics.model import COORDINATOR
+from kcluster.errors import InvalidInput, UsageError
+from kcluster.processes.supervisor.waiting import now_ms
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus.clock_moves import MoveClock
+from kcluster.wire.bus.events import ClusterEvent
+
+if TYPE_CHECKING:
+    from kcluster.processes.supervisor.supervisor import Supervisor
+
+MOST_MS: Final = 100 * 365 * 86_400_000
+"""How far the clock can be ahead: 100 years. Many clients cannot represent much later times."""
+
+RETRY_MS: Final = 200
+"""When a message may be lost, it is sent again."""
+
+
+ALIVE: Final = ("starting", "running")
+"""The states in which the coordinator will respond."""
+
+
+class ClockCommands:
+    def __init__(
+        self, supervisor: Supervisor, events_after: Callable[[int], list[ClusterEvent]]
+    ) -> None:
+        self._supervisor = supervisor
+        self._events_after = events_after
+        self._lock = asyncio.Lock()
+        self._number = 0
+
+    async def advance(self, command: c.AdvanceClock) -> c.ClockAdvanced:
+        """Raises UsageError when the clock cannot be moved."""
+        supervisor = self._supervisor
+        name = supervisor.workdir.cluster.name
+        coordinator = supervisor.processes[COORDINATOR]
+        deadline = now_ms() + command.timeout_ms
+        if coordinator.state not in ALIVE:
+            repair = "resume-broker" if coordinator.state == "paused" else "start-broker"
+            raise UsageError(
+                "the clock was not moved",
+                f"the coordinator keeps it, and is {coordinator.state}",
+                f"kcluster {repair} --coordinator -c {name}",
+            )
+        async with self._lock:
+            last_event = supervisor.recorder.next_seq - 1
+            # The first response says how far the clock is ahead already.
+            is_silent = await self._send_until_confirmed([COORDINATOR], 0, deadline)
+            ahead_ms = coordinator.ahead_ms + command.by_ms
+            if ahead_ms > MOST_MS:
+                raise InvalidInput(
+                    "the clock was not moved", "it can be at most 100 years ahead",
+                    f"kcluster clock advance 7d -c {name}",
+                )  # fmt: skip
+            if is_silent or await self._send_until_confirmed([COORDINATOR], ahead_ms, deadline):
+                raise UsageError(
+                    "the clock may not have been moved",
+                    f"the coordinator has not answered; it is {coordinator.state}",
+                    f"kcluster status -c {name}",
+                )
+            running = [
+                id
+                for id, process in supervisor.processes.items()
+                if id != COORDINATOR and process.state == "running"
+            ]
+            # In the second round, followers delete what their leaders have deleted in the first,
+            # and offsets expire that were in a transaction of another broker.
+            unfinished = await self._send_until_confirmed(running, ahead_ms, deadline)
+            unfinished = unfinished or await self._send_until_confirmed(running, ahead_ms, deadline)
+        return c.ClockAdvanced(ahead_ms, self._events_after(last_event), unfinished)
+
+    async def _send_until_confirmed(
+        self, ids: list[int], ahead_ms: int, deadline: int
+    ) -> list[int]:
+        """Send `MoveClock` to these processes until all have responded. Brokers that end meanwhile
+        do not count. Returns the ids of those that have not responded in time."""
+        supervisor = self._supervisor
+        self._number += 1
+        while True:
+            waiting = [
+                id
+                for id in ids
+                if id in supervisor.processes
+                and supervisor.processes[id].clock_moved != self._number
+                and (id == COORDINATOR or supervisor.processes[id].state == "running")
+            ]
+            is_lost = (
+                COORDINATOR in waiting and supervisor.processes[COORDINATOR].state not in ALIVE
+            )
+            if not waiting or is_lost or now_ms() >= deadline:
+                return waiting
+            supervisor.send(waiting, MoveClock(self._number, ahead_ms))
+            await supervisor.waiting.wait(waiting, min(deadline, now_ms() + RETRY_MS))

@@ -1,0 +1,428 @@
+"""Carries out the commands of clients, with a method for each.
+
+Commands run concurrently, each in a task of its own, so that a kill does not wait for a slow start.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import time
+from collections import deque
+from collections.abc import Callable, Sequence
+
+import msgspec
+
+from kcluster.basics.model import COORDINATOR, REGISTRY, process_of_id
+from kcluster.errors import NotFound, NotRunning, UsageError
+from kcluster.processes.datadir.workdir import process_name
+from kcluster.processes.servers.server import FAULT_INJECTION, has_faulty_disks
+from kcluster.processes.supervisor.clock import ClockCommands
+from kcluster.processes.supervisor.event_texts import Fields
+from kcluster.processes.supervisor.server_process import ServerProcess
+from kcluster.processes.supervisor.snapshots import Snapshots
+from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
+from kcluster.processes.supervisor.waiting import now_ms
+from kcluster.supervisor_client.process_commands import process_names, words_of
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus.events import ClusterEvent
+from kcluster.wire.bus.faults import DiskFault, LinkFault
+from kcluster.world import process_table
+
+DEADLY = (signal.SIGKILL, signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGABRT)
+"""Signals after which a server process ends."""
+
+EVENTS_KEPT = 10_000
+"""The number of events in memory, for followers that start late or have missed some. Older events
+are in the journal."""
+
+
+class Commands:
+    """Carries out commands on a supervisor. `ended` is set when the cluster has been stopped."""
+
+    def __init__(self, supervisor: Supervisor) -> None:
+        self._supervisor = supervisor
+        self._events: deque[ClusterEvent] = deque(maxlen=EVENTS_KEPT)
+        self.on_events: Callable[[Sequence[ClusterEvent]], None] = lambda events: None
+        self._snapshots = Snapshots(supervisor)
+        self._clock = ClockCommands(supervisor, self.events_after)
+        self.ended = asyncio.Event()
+        supervisor.on_events = self._add_events
+        supervisor.faults.on_over = lambda number: supervisor.spawn(self._fault_over(number))
+
+    def events_after(self, seq: int) -> list[ClusterEvent]:
+        """Events with a higher sequence number, as far as they are in memory."""
+        return [event for event in self._events if event.seq > seq]
+
+    def _add_events(self, events: Sequence[ClusterEvent]) -> None:
+        self._events.extend(events)
+        self.on_events(events)
+
+    async def carry_out(self, command: c.Command) -> c.Response:
+        """The method of a command refuses it by raising UsageError."""
+        try:
+            return await self._carry_out(command)
+        except UsageError as error:
+            return c.Refused.of(error)
+        except StartFailed as failed:
+            return self._not_started(failed)
+
+    async def _carry_out(self, command: c.Command) -> c.Response:
+        supervisor = self._supervisor
+        if supervisor.phase == "stopping" and not isinstance(command, c.Describe | c.Down):
+            raise NotRunning("the cluster is being stopped", "", self._hint("up"))
+        if ids := getattr(command, "ids", None):
+            ids = [process_of_id(id, supervisor.processes) for id in ids]
+            self._check_known([*ids, *getattr(command, "paused", ())])
+            command = msgspec.structs.replace(command, ids=ids)
+        match command:
+            case c.Describe() | c.Watch():
+                return self.describe()
+            case c.Kill():
+                return await self._kill(command)
+            case c.Start():
+                return await self._start(command)
+            case c.Stop():
+                return await self._stop(command)
+            case c.Restart():
+                await self._stop(c.Stop(command.ids, command.timeout_ms))
+                return await self._start(c.Start(command.ids, command.timeout_ms))
+            case c.Pause():
+                return self._pause(command)
+            case c.Resume():
+                return self._resume(command)
+            case c.SetFault():
+                return await self._set_fault(command)
+            case c.Heal():
+                return await self._heal(command)
+            case c.AddBroker():
+                return await self._add(command)
+            case c.RemoveBroker():
+                return await self._remove(command)
+            case c.SaveSnapshot() | c.RestoreSnapshot():
+                return await self._snapshots.carry_out(command)
+            case c.AdvanceClock():
+                return await self._clock.advance(command)
+            case c.Down():
+                await supervisor.down(command.timeout_ms, is_forced=command.is_forced)
+                self.ended.set()
+                return c.Done(sorted(supervisor.processes))
+            case c.Follow():
+                return c.NewEvents(self.events_after(command.after))
+
+    def recoveries(self) -> list[c.Recovery]:
+        """The progress of brokers that are recovering their logs."""
+        return [
+            c.Recovery(process.id, *process.recovered)
+            for process in self._supervisor.processes.values()
+            if process.recovered is not None and process.has_process
+        ]
+
+    def describe(self) -> c.Description:
+        supervisor = self._supervisor
+        cluster = supervisor.workdir.cluster
+        brokers = {broker.id: broker for broker in cluster.brokers}
+        processes = []
+        for id, process in sorted(supervisor.processes.items()):
+            broker = brokers.get(id)
+            processes.append(
+                c.ProcessInfo(
+                    process.as_state(),
+                    host=cluster.local_host if broker else "",
+                    port=broker.port if broker else 0,
+                    data_dir=str(supervisor.workdir.data_dir(id)),
+                    log_path=str(supervisor.workdir.log_path(id)),
+                    rss_bytes=process_table.rss_bytes(process.pid) if process.pid else 0,
+                    cpu_ms=process_table.cpu_ms(process.pid) if process.pid else 0,
+                    since_ms=process.since_ms,
+                    starts=process.starts,
+                    last_end=process.failure or process.last_end,
+                    recovered=process.recovered,
+                )
+            )
+        return c.Description(
+            cluster.name,
+            str(supervisor.workdir.directory),
+            os.getpid(),
+            supervisor.phase,
+            cluster.restart,
+            cluster.options,
+            processes,
+            supervisor.started_ms,
+            process_table.cpu_ms(os.getpid()),
+            process_table.rss_bytes(os.getpid()),
+            dict(supervisor.recorder.counts),
+            cluster.first_id,
+            supervisor.faults.shown,
+            cluster.security,
+            supervisor.registry.status() if supervisor.registry is not None else None,
+        )
+
+    # --- commands -------------------------------------------------------------------------
+
+    async def _kill(self, command: c.Kill) -> c.Done:
+        supervisor = self._supervisor
+        processes = supervisor.processes
+        self._require_running(command.ids)
+        if command.loses_power:
+            self._check_faulty_disks()
+        paused = [processes[id] for id in command.paused if processes[id].state == "running"]
+        if not paused:
+            return await self._signal(command)
+        # The kernel accepts messages for a paused process. Without the fault, the process would
+        # read them when it goes on, until it comes to the message that their sender has died.
+        link = LinkFault(command.ids, [each.id for each in paused], is_one_way=True, drop=True)
+        fault = supervisor.faults.begin(link, None)
+        try:
+            await supervisor.faults.confirmed()
+            for process in paused:
+                if process.state == "running":
+                    supervisor.pause(process, None)
+            await asyncio.sleep(command.paused_ms / 1000)
+            return await self._signal(command)
+        finally:
+            supervisor.faults.end([fault.number], "FaultEnded", "ended with the kill")
+            for process in paused:
+                self._resume_if_paused(process)
+
+    async def _signal(self, command: c.Kill) -> c.Done:
+        supervisor = self._supervisor
+        processes = supervisor.processes
+        is_deadly = command.signal in DEADLY
+        moments = []
+        for id in command.ids:
+            process = processes[id]
+            if is_deadly:
+                process.commanded_end = "killed" if command.signal == signal.SIGKILL else "stopped"
+            if command.loses_power:
+                supervisor.lose_power(process)
+            moments.append(_moment("signalled", process))
+            supervisor.signal(process, command.signal)
+            name = signal.Signals(command.signal).name
+            at_ns = moments[-1].monotonic_ns
+            fields: Fields = {"signal": name}
+            if command.loses_power:
+                fields["power_loss"] = True
+            supervisor.record_event("chaos", "Signalled", f"{name} sent", process, at_ns, fields)
+        if not is_deadly:
+            return c.Done(command.ids, moments)
+        deadline = now_ms() + command.timeout_ms
+        for id in command.ids:
+            if await supervisor.wait_ended([id], deadline):
+                moments.append(_death(processes[id]))
+                await supervisor.power_is_lost(id)
+                if command.restart_after_ms is not None:
+                    supervisor.restart_later(id, command.restart_after_ms)
+        return c.Done(command.ids, moments)
+
+    async def _start(self, command: c.Start) -> c.Done:
+        supervisor = self._supervisor
+        deadline = now_ms() + command.timeout_ms
+        started = [supervisor.processes[id] for id in command.ids]
+        for process in started:
+            if process.state == "paused":
+                hint = self._hint(words_of(c.Resume([process.id])))
+                raise UsageError(f"{process_name(process.id)} is paused, not stopped", "", hint)
+        under_way = [process.id for process in started if process.state == "starting"]
+        await self._launch(started)
+        moments = [_moment("started", process) for process in started]
+        if command.waits_until_ready:
+            for process in started:
+                try:
+                    await supervisor.ready(process, deadline, command.timeout_ms)
+                except StartFailed:
+                    if process.id not in under_way or process.state in ("killed", "stopped"):
+                        raise
+                    # The failed start had begun before this command. Its cause may be gone by now,
+                    # so try once more.
+                    await self._launch([process])
+                    await supervisor.ready(process, deadline, command.timeout_ms)
+                moments.append(_moment("ready", process))
+        return c.Done(command.ids, moments)
+
+    async def _launch(self, processes: Sequence[ServerProcess]) -> None:
+        """Start the processes that neither run nor are being started."""
+        idle = [each for each in processes if not each.is_active]
+        await asyncio.gather(*map(self._supervisor.launch, idle))
+
+    async def _stop(self, command: c.Stop, fields: Fields | None = None) -> c.Done:
+        """Stop processes. `fields` are added to the event about each of them."""
+        supervisor = self._supervisor
+        moments = []
+        alive = [id for id in command.ids if supervisor.processes[id].has_process]
+        for id in command.ids:
+            supervisor.cancel_restart(id)
+            if id not in alive:
+                supervisor.mark_stopped(supervisor.processes[id])
+        for id in alive:
+            process = supervisor.processes[id]
+            process.commanded_end = "stopped"
+            self._resume_if_paused(process)
+            moments.append(_moment("asked", process))
+            # The event comes first: `kcluster why` looks for the cause before its effects.
+            supervisor.record_event("chaos", "Asked", "stop requested", process, fields=fields)
+            supervisor.stop(process, controlled=True)
+        if not await supervisor.wait_ended(alive, now_ms() + command.timeout_ms):
+            for id in alive:
+                supervisor.signal(supervisor.processes[id], signal.SIGKILL)
+            await supervisor.wait_ended(alive)
+        moments += [_death(supervisor.processes[id]) for id in alive]
+        return c.Done(command.ids, moments)
+
+    def _pause(self, command: c.Pause) -> c.Done:
+        processes = self._require_running(command.ids)
+        for process in processes:
+            self._supervisor.pause(process, command.for_ms)
+        return c.Done(command.ids, [_moment("paused", process) for process in processes])
+
+    def _resume(self, command: c.Resume) -> c.Done:
+        processes = self._require_running(command.ids)
+        for process in processes:
+            self._resume_if_paused(process)
+        return c.Done(command.ids, [_moment("resumed", process) for process in processes])
+
+    async def _set_fault(self, command: c.SetFault) -> c.Done:
+        supervisor = self._supervisor
+        fault = command.fault.of_processes(supervisor.processes)
+        self._check_known(fault.ids)
+        fault.check()
+        if isinstance(fault, DiskFault):
+            self._check_faulty_disks()
+        shown = supervisor.faults.begin(fault, command.for_ms)
+        await supervisor.faults.confirmed()
+        return c.Done(fault.ids, faults=[shown])
+
+    async def _heal(self, command: c.Heal, how: str = "healed") -> c.Done:
+        supervisor = self._supervisor
+        faults = supervisor.faults
+        if unknown := [each for each in command.numbers if not 0 < each <= faults.last_number]:
+            active = ", ".join(str(each.number) for each in faults.shown)
+            why = f"active faults: {active}" if active else "no fault is active"
+            hint = self._hint("fault ls")
+            raise NotFound(f"there is no fault {unknown[0]}", why, hint)
+        numbers = command.numbers or [each.number for each in faults.shown]
+        healed = faults.end(numbers, "FaultHealed", how)
+        await faults.confirmed()
+        processes = supervisor.processes.values()
+        is_all = not command.numbers
+        paused = [process for process in processes if is_all and process.state == "paused"]
+        for process in paused:
+            supervisor.resume(process)
+        stoppers = [each.fault for each in healed if each.fault.stops_logs]
+        hit = [
+            process
+            for process in processes
+            if is_all or any(fault.is_for(process.id) for fault in stoppers)
+        ]
+        # The coordinator ends when it cannot write, and waits longer from one restart to the next.
+        # Brokers need it for their shutdown, so start it first.
+        failed = [process for process in hit if process.state == "failed"]
+        await self._launch(failed)
+        stopped = [each.id for each in hit if each.has_stopped_logs and each.state == "running"]
+        if stopped:
+            await self._stop(c.Stop(stopped, command.timeout_ms), {"is_repair": True})
+        stopped += [process.id for process in failed]
+        if stopped:
+            await self._start(c.Start(stopped, command.timeout_ms))
+        if is_all and (registry := supervisor.registry) is not None and supervisor.phase == "up":
+            registry.start()
+            deadline = now_ms() + command.timeout_ms
+            await supervisor.ready(registry.process, deadline, command.timeout_ms)
+        ids = [process.id for process in paused] + stopped
+        return c.Done(ids, faults=[each.shown for each in healed])
+
+    async def _fault_over(self, number: int) -> None:
+        """The time of a fault is over. A broker that does not start again reports that itself."""
+        with contextlib.suppress(StartFailed, UsageError):
+            await self._heal(c.Heal([number]), "its time is over")
+
+    async def _add(self, command: c.AddBroker) -> c.Done:
+        supervisor = self._supervisor
+        broker = supervisor.workdir.add_broker(command.rack)
+        supervisor.workdir.save()
+        supervisor.processes[broker.id] = ServerProcess(broker.id)
+        return await self._start(c.Start([broker.id], command.timeout_ms))
+
+    async def _remove(self, command: c.RemoveBroker) -> c.Done:
+        supervisor = self._supervisor
+        if len(supervisor.processes) - len(set(command.ids)) < 2:
+            why = "a cluster needs at least one broker"
+            raise UsageError("the last broker cannot be removed", why, self._hint("purge"))
+        done = await self._stop(c.Stop(command.ids, command.timeout_ms))
+        # Removing a broker deletes its data, so metadata must say first that it has no replicas.
+        held = await supervisor.metadata.replicas_of(command.ids, now_ms() + command.timeout_ms)
+        if held is None or held:
+            named = ", ".join(map(str, command.ids))
+            why = "the coordinator does not answer"
+            if held:
+                why = f"it still has a replica of {held[0]}"
+            raise UsageError(f"broker {named} cannot be removed", why, self._hint("status"))
+        for id in command.ids:
+            supervisor.remove(id)
+        return done
+
+    def _resume_if_paused(self, process: ServerProcess) -> None:
+        if process.state == "paused":
+            self._supervisor.resume(process)
+
+    # --- refusals -------------------------------------------------------------------------
+
+    def _hint(self, words: str) -> str:
+        """A command line for this cluster."""
+        return f"kcluster {words} -c {self._supervisor.workdir.cluster.name}"
+
+    def _check_known(self, ids: list[int]) -> None:
+        """Raises UsageError unless the cluster has all these processes."""
+        processes, name = self._supervisor.processes, self._supervisor.workdir.cluster.name
+        if unknown := ", ".join(str(id) for id in ids if id not in processes):
+            valid = ", ".join(str(id) for id in sorted(processes) if id != COORDINATOR)
+            what = f"no broker {unknown} in cluster {name}"
+            raise NotFound(what, f"its brokers are {valid}", self._hint("status"))
+
+    def _require_running(self, ids: list[int]) -> list[ServerProcess]:
+        """The processes with these ids. Raises UsageError when one has ended."""
+        processes = [self._supervisor.processes[id] for id in ids]
+        for process in processes:
+            if not process.has_process:
+                why = f"it is {process.state}"
+                if process.state == "failed" and process.last_end:
+                    why = f"it has failed ({process.last_end})"
+                hint = self._hint(words_of(c.Start([process.id])))
+                raise UsageError(f"{process_names([process.id])} is not running", why, hint)
+        return processes
+
+    def _check_faulty_disks(self) -> None:
+        """Raises UsageError when the disks of this cluster cannot have faults."""
+        if not has_faulty_disks(self._supervisor.workdir.cluster.options):
+            raise UsageError(
+                "the disks of this cluster cannot have faults",
+                f"it was started with {FAULT_INJECTION}=false",
+                f"{self._hint('down')}, then {self._hint('up')} -X {FAULT_INJECTION}=true",
+            )
+
+    def _not_started(self, failed: StartFailed) -> c.Refused:
+        """A broker has to register with the coordinator before it is ready. So a coordinator that
+        does not run, or a fault of the broker, is named as the reason."""
+        supervisor, process = self._supervisor, failed.process
+        coordinator = supervisor.processes[COORDINATOR]
+        what = f"{process_names([process.id])} did not start"
+        if process.id == REGISTRY:
+            what = "the schema registry did not start"
+            return c.Refused(what, failed.reason, self._hint("logs registry"))
+        if faults := supervisor.faults.of(process.id):
+            why = f"{failed.reason}, with fault {faults[0].number}: {faults[0].text}"
+            return c.Refused(what, why, self._hint(f"heal {faults[0].number}"))
+        if process is coordinator or coordinator.state == "running":
+            return c.Refused(what, failed.reason, f"tail {supervisor.workdir.log_path(process.id)}")
+        why = f"{failed.reason}: it cannot register, because the coordinator is {coordinator.state}"
+        return c.Refused(what, why, self._hint(words_of(c.Start([COORDINATOR]))))
+
+
+def _moment(event: str, process: ServerProcess) -> c.Moment:
+    return c.Moment(event, process.id, process.incarnation, time.monotonic_ns())
+
+
+def _death(process: ServerProcess) -> c.Moment:
+    return c.Moment("died", process.id, process.incarnation, process.ended_ns)

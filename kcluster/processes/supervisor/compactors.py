@@ -1,0 +1,124 @@
+"""Starts compactor processes for the brokers, at most one for each broker at a time.
+
+    StartCompaction --> queue --> fork --> runs --> CompactionEnded, with its exit code
+                                            |
+                         the broker ended   '-- SIGKILL; the broker is not restarted before the
+                                                compactor has ended
+
+A compactor works in the directory of its broker, and a starting broker recovers its logs there, so
+the two must not run at once. All replicas of a topic need compaction at the same time. A queue
+limits how many compactors run, so that brokers and clients keep half of the processors.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+from collections.abc import Callable, Iterable
+
+import msgspec
+
+from kcluster.processes.servers.server import ServerArguments
+from kcluster.processes.servers.zygote import ENTRIES
+from kcluster.processes.supervisor.spawner import Spawner
+from kcluster.processes.supervisor.waiting import Waiting
+
+EXIT_NOT_STARTED = 71
+"""The exit code reported for a process that could not be created (EX_OSERR of sysexits.h)."""
+
+
+class Compactor(msgspec.Struct):
+    number: int
+    """The number of the job."""
+    incarnation: int
+    """The incarnation of its broker."""
+    pid: int = 0
+    """0 while it is being forked."""
+    is_cancelled: bool = False
+
+
+class Compactors:
+    def __init__(
+        self,
+        spawner: Spawner,
+        loop: asyncio.AbstractEventLoop,
+        begin: Callable[[int], None],
+        ended: Callable[[int, int, int, int], None],
+        at_once: int,
+    ) -> None:
+        """`begin(broker id)` is called when the compactor of that broker may start, and must then
+        call `fork`. At most `at_once` compactors run. `ended(broker id, its incarnation, job
+        number, status)` is called when one has ended; `status` is an exit code, or minus the number
+        of the signal that ended it."""
+        self._spawner = spawner
+        self._begin = begin
+        self._ended = ended
+        self._at_once = at_once
+        self._queue: dict[int, Compactor] = {}
+        """Waiting compactors by broker id, in the order of the requests."""
+        self._running: dict[int, Compactor] = {}
+        self._last: dict[int, tuple[int, int, int]] = {}
+        """By broker id: the (incarnation, job number, status) of the last one that ended."""
+        self._waiting = Waiting(loop)
+
+    def request(self, id: int, incarnation: int, number: int) -> None:
+        """A broker requests the job. It repeats the request until it receives the outcome."""
+        last = self._last.get(id)
+        if last is not None and last[:2] == (incarnation, number):
+            self._ended(id, *last)
+        elif id not in self._running:
+            self._queue[id] = Compactor(number, incarnation)
+            self._next()
+
+    def _next(self) -> None:
+        while self._queue and len(self._running) < self._at_once:
+            id = next(iter(self._queue))
+            self._running[id] = self._queue.pop(id)
+            self._begin(id)
+
+    async def fork(self, id: int, arguments: ServerArguments) -> None:
+        """Start the process, after `begin` was called for this broker."""
+        compactor = self._running[id]
+        try:
+            compactor.pid = await self._spawner.spawn(
+                ENTRIES["compactor"], arguments, lambda status: self._died(id, compactor, status)
+            )
+        except OSError:
+            # The system cannot create another process now. The supervisor goes on.
+            self._over(id, compactor, EXIT_NOT_STARTED)
+            return
+        if compactor.is_cancelled:
+            self._kill(compactor)
+
+    def kill(self, id: int) -> None:
+        """The broker has ended, so its compactor must end, too."""
+        self._queue.pop(id, None)
+        compactor = self._running.get(id)
+        if compactor is not None:
+            compactor.is_cancelled = True
+            self._kill(compactor)
+
+    def _kill(self, compactor: Compactor) -> None:
+        if compactor.pid:
+            # The process is not reaped yet, so the pid cannot belong to another program.
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(compactor.pid, signal.SIGKILL)
+
+    async def wait_ended(self, ids: Iterable[int]) -> None:
+        """Wait until the compactors of these brokers have ended."""
+        ids = list(ids)
+        while running := [id for id in ids if id in self._running]:
+            await self._waiting.wait(running, None)
+
+    def _died(self, id: int, compactor: Compactor, status: int) -> None:
+        code = os.waitstatus_to_exitcode(status) if status >= 0 else -signal.SIGKILL
+        self._over(id, compactor, code)
+
+    def _over(self, id: int, compactor: Compactor, code: int) -> None:
+        del self._running[id]
+        self._last[id] = compactor.incarnation, compactor.number, code
+        self._ended(id, compactor.incarnation, compactor.number, code)
+        self._next()
+        self._waiting.changed(id)

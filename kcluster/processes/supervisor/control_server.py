@@ -1,0 +1,191 @@
+"""Receives the commands of clients over ZeroMQ, and sends the responses.
+
+    DEALER [number, command] --> ROUTER --> Commands.carry_out --> [number, response]
+
+Clients can also follow the events of the cluster, or watch its processes, for as long as they renew
+their lease.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import traceback
+from collections.abc import Sequence
+
+import msgspec
+import zmq
+
+from kcluster.basics.limits import LIMITS
+from kcluster.processes.supervisor.commands import Commands
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus.events import ClusterEvent
+from kcluster.world.bus import is_bound
+
+COMMAND_BYTES_MAX = 1 << 20
+
+FOLLOWERS_MAX = 64
+LEASE_MS_MAX = 60_000
+WATCH_MS_MIN = 100
+
+OF_PROCESSES = ("process", "chaos")
+"""Types of events after which the state of a process may have changed."""
+
+STARTS = c.Start | c.Restart | c.AddBroker | c.RestoreSnapshot
+WORKING_S = 0.5
+"""How often a client that waits for a start receives the progress of log recovery."""
+
+
+class _Follower(msgspec.Struct):
+    """A client that follows events or watches processes."""
+
+    number: int
+    """The number of its request."""
+    until_s: float
+    """When its lease ends, by the clock of the event loop."""
+    interval_s: float = 0.0
+    """How often a watcher receives the state of the processes."""
+
+
+class ControlServer:
+    """Serves the supervisor's ROUTER socket on the event loop."""
+
+    def __init__(self, endpoint: str, commands: Commands, loop: asyncio.AbstractEventLoop) -> None:
+        self._context = zmq.Context()
+        self._socket = self._context.socket(zmq.ROUTER)
+        self._socket.setsockopt(zmq.LINGER, 500)
+        self._socket.setsockopt(zmq.MAXMSGSIZE, COMMAND_BYTES_MAX)
+        self._socket.setsockopt(zmq.SNDHWM, LIMITS.send_queue_max)
+        self._socket.bind(endpoint)
+        self.endpoint = endpoint
+        self._commands = commands
+        self._loop = loop
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._followers: dict[bytes, _Follower] = {}
+        self._watchers: dict[bytes, _Follower] = {}
+        self._watch_handle: asyncio.TimerHandle | None = None
+        commands.on_events = self._send_events
+        self._decoder = msgspec.msgpack.Decoder(c.NumberedRequest)
+        self._encoder = msgspec.msgpack.Encoder()
+        self._fd: int = self._socket.getsockopt(zmq.FD)  # type: ignore[assignment]
+        loop.add_reader(self._fd, self._drain)
+        loop.call_soon(self._drain)
+
+    def close(self) -> None:
+        if self._watch_handle is not None:
+            self._watch_handle.cancel()
+        self._loop.remove_reader(self._fd)
+        self._socket.close()
+        self._context.term()
+
+    def bind_again(self) -> None:
+        """Bind the socket again if its file was deleted, as `Bus.bind_again` does."""
+        if not is_bound(self.endpoint):
+            self._socket.bind(self.endpoint)
+
+    def _drain(self) -> None:
+        """Read all messages: ZeroMQ's descriptor signals changes, not that messages are left."""
+        while int(self._socket.getsockopt(zmq.EVENTS)) & zmq.POLLIN:
+            identity, *frames = self._socket.recv_multipart(zmq.NOBLOCK)
+            try:
+                request = self._decoder.decode(frames[-1] if frames else b"")
+            except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+                continue  # not from a client of kcluster
+            if isinstance(request.command, c.Follow):
+                self._follow(identity, request.number, request.command)
+            elif isinstance(request.command, c.Watch):
+                self._watch(identity, request.number, request.command)
+            else:
+                task = self._loop.create_task(self._respond(identity, request))
+                self._tasks.add(task)
+                task.add_done_callback(self._tasks.discard)
+
+    def _follow(self, identity: bytes, number: int, command: c.Follow) -> None:
+        """Add a follower or extend its lease. It receives the events that it has missed."""
+        if identity not in self._followers and len(self._followers) >= FOLLOWERS_MAX:
+            self._send(identity, number, c.Refused("too many clients follow the events"))
+            return
+        until_s = self._loop.time() + min(command.lease_ms, LEASE_MS_MAX) / 1000
+        self._followers[identity] = _Follower(number, until_s)
+        missed = self._commands.events_after(command.after) if command.after >= 0 else []
+        self._send(identity, number, c.NewEvents(missed))
+
+    def _send_events(self, events: Sequence[ClusterEvent]) -> None:
+        self._send_all(self._followers, c.NewEvents(list(events)))
+        if self._watchers and any(event.type in OF_PROCESSES for event in events):
+            # Later, because the change that caused the event is still being carried out.
+            self._loop.call_soon(self._send_description)
+
+    def _watch(self, identity: bytes, number: int, command: c.Watch) -> None:
+        """Add a watcher, which gets a response at once, or extend its lease."""
+        watcher = self._watchers.get(identity)
+        if watcher is None and len(self._watchers) >= FOLLOWERS_MAX:
+            self._send(identity, number, c.Refused("too many clients watch the processes"))
+            return
+        until_s = self._loop.time() + min(command.lease_ms, LEASE_MS_MAX) / 1000
+        interval_s = max(command.interval_ms, WATCH_MS_MIN) / 1000
+        self._watchers[identity] = _Follower(number, until_s, interval_s)
+        if watcher is None or watcher.number != number:
+            self._send(identity, number, self._commands.describe())
+        if self._watch_handle is None:
+            self._watch_handle = self._loop.call_later(interval_s, self._watch_due)
+
+    def _watch_due(self) -> None:
+        self._watch_handle = None
+        self._send_description()
+        if self._watchers:
+            interval_s = min(watcher.interval_s for watcher in self._watchers.values())
+            self._watch_handle = self._loop.call_later(interval_s, self._watch_due)
+
+    def _send_description(self) -> None:
+        if self._watchers:
+            self._send_all(self._watchers, self._commands.describe())
+
+    def _send_all(self, followers: dict[bytes, _Follower], response: c.Response) -> None:
+        """Send `response` to all whose leases have not ended, and remove the others."""
+        if not followers:
+            return
+        now_s = self._loop.time()
+        for identity, follower in list(followers.items()):
+            if follower.until_s < now_s:
+                del followers[identity]
+            else:
+                self._send(identity, follower.number, response)
+        self._drain()
+
+    def _send(self, identity: bytes, number: int, response: c.Response) -> None:
+        """Send a response. It is dropped when the client has ended or does not read."""
+        frames = [identity, self._encoder.encode(c.NumberedResponse(number, response))]
+        with contextlib.suppress(zmq.Again):
+            self._socket.send_multipart(frames, zmq.NOBLOCK)
+
+    async def _send_recoveries(self, identity: bytes, number: int) -> None:
+        """Send the progress of log recovery to a client that waits for a start, until cancelled."""
+        while True:
+            await asyncio.sleep(WORKING_S)
+            if recoveries := self._commands.recoveries():
+                self._send(identity, number, c.Working(recoveries))
+                self._drain()
+
+    async def _respond(self, identity: bytes, request: c.NumberedRequest) -> None:
+        reports = None
+        if isinstance(request.command, STARTS):
+            reports = self._loop.create_task(self._send_recoveries(identity, request.number))
+        try:
+            response = await self._commands.carry_out(request.command)
+        except Exception as error:
+            # The client waits for a response, and the cluster keeps running.
+            traceback.print_exc()
+            response = c.Refused(
+                f"an error in the supervisor stopped the command {type(request.command).__name__}",
+                f"{type(error).__name__}: {error}",
+                "kcluster logs supervisor",
+            )
+        finally:
+            if reports is not None:
+                reports.cancel()
+        self._socket.send_multipart(
+            [identity, self._encoder.encode(c.NumberedResponse(request.number, response))]
+        )
+        # Sending resets the descriptor, so messages that arrived in the meantime are read here.
+        self._drain()

@@ -1,0 +1,75 @@
+"""Checks once a second that the sockets and the directory of a running cluster still exist.
+
+A program that cleans the temporary directory may delete the sockets. Open connections keep working,
+but new commands and restarted brokers cannot connect. The supervisor then creates its sockets again
+and has the servers do the same.
+
+When the directory of the cluster was moved or deleted, the supervisor stops the cluster. Servers
+open files by their paths, so they would fail, or write into a new cluster at the old path.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from kcluster.processes.supervisor.commands import Commands
+from kcluster.processes.supervisor.control_server import ControlServer
+from kcluster.processes.supervisor.supervisor import Supervisor
+from kcluster.wire.bus.control import Refused
+from kcluster.world.bus import is_bound
+
+LOOK_S = 1.0
+
+
+class DeletionWatch:
+    def __init__(
+        self,
+        supervisor: Supervisor,
+        commands: Commands,
+        control: ControlServer,
+        loop: asyncio.AbstractEventLoop,
+    ) -> None:
+        self._supervisor = supervisor
+        self._commands = commands
+        self._control = control
+        self._loop = loop
+        self._was_in_place = self._was_reachable = True
+        self.problem: Refused | None = None
+        """Why this class has stopped the cluster; None when it has not."""
+        self._handle = loop.call_later(LOOK_S, self._check)
+
+    def close(self) -> None:
+        self._handle.cancel()
+
+    def _check(self) -> None:
+        self._handle = self._loop.call_later(LOOK_S, self._check)
+        supervisor = self._supervisor
+        is_in_place = supervisor.workdir.is_in_place()
+        if not is_in_place and not self._was_in_place:  # for a second now
+            supervisor.spawn(self._end())
+        self._was_in_place = is_in_place
+        servers = [
+            process.endpoint for process in supervisor.processes.values() if process.endpoint
+        ]
+        is_reachable = all(
+            map(is_bound, [self._control.endpoint, supervisor.bus.endpoint, *servers])
+        )
+        if not is_reachable and self._was_reachable:
+            supervisor.log("sockets were deleted: binding them again")
+        if not is_reachable and supervisor.workdir.restore_sockets():
+            self._control.bind_again()
+            supervisor.bus.bind_again()
+            supervisor.announce()  # each server then binds its socket again
+        self._was_reachable = is_reachable
+
+    async def _end(self) -> None:
+        self._handle.cancel()
+        workdir = self._supervisor.workdir
+        self.problem = Refused(
+            f"cluster {workdir.cluster.name} was stopped",
+            f"its directory {workdir.directory} was moved or deleted",
+            "kcluster ls",
+        )
+        self._supervisor.log(f"{self.problem.what}: {self.problem.why}")
+        await self._supervisor.down(0, is_forced=True)
+        self._commands.ended.set()

@@ -1,0 +1,80 @@
+"""Requests the cluster's metadata from its coordinator, for what the supervisor has to know of it.
+
+All deadlines are monotonic times in ms.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+
+from kcluster.basics.model import NO_LEADER
+from kcluster.core.metadata import records
+from kcluster.core.metadata.image import ClusterImage
+from kcluster.core.turn import Buffer
+from kcluster.processes.supervisor.waiting import now_ms
+from kcluster.wire.bus.monitoring import DescribeImage
+
+RETRY_MS = 1_000
+"""After this time without a response, the coordinator is asked again. It may have restarted."""
+
+LED_POLL_MS = 5
+
+
+class MetadataRequests:
+    def __init__(
+        self, send: Callable[[DescribeImage], None], loop: asyncio.AbstractEventLoop
+    ) -> None:
+        """`send` sends a request to the coordinator. It may get lost."""
+        self._send = send
+        self._loop = loop
+        self._requests = 0
+        self._images: dict[int, asyncio.Future[list[records.Record]]] = {}
+        """The images that are awaited, by the number of their request."""
+
+    def receive_image(self, request: int, payload: Sequence[Buffer]) -> None:
+        response = self._images.pop(request, None)
+        if response is not None and not response.done():
+            response.set_result(records.decode_all(bytes(payload[0])))
+
+    async def until_all_led(self, deadline: int) -> None:
+        """Wait until each partition has a leader, or until the deadline."""
+        while now_ms() < deadline:
+            image = await self._image(deadline)
+            if image is None or all(
+                state.leader != NO_LEADER
+                for topic in image.topics.values()
+                for state in topic.partitions.values()
+            ):
+                return
+            await asyncio.sleep(LED_POLL_MS / 1000)
+
+    async def replicas_of(self, ids: Sequence[int], deadline: int) -> list[str] | None:
+        """The partitions with a replica on one of these brokers. None when the coordinator does not
+        respond."""
+        while (image := await self._image(min(deadline, now_ms() + RETRY_MS))) is None:
+            if now_ms() >= deadline:
+                return None
+        return [
+            f"{name}-{index}"
+            for name, topic in sorted(image.topics.items())
+            for index, state in sorted(topic.partitions.items())
+            if not set(ids).isdisjoint(state.replicas)
+        ]
+
+    async def _image(self, deadline: int) -> ClusterImage | None:
+        self._requests += 1
+        response = self._loop.create_future()
+        self._images[self._requests] = response
+        self._send(DescribeImage(self._requests))
+        try:
+            async with asyncio.timeout(max(0, deadline - now_ms()) / 1000):
+                image_records = await response
+        except TimeoutError:
+            return None
+        finally:
+            self._images.pop(self._requests, None)
+        image = ClusterImage()
+        for record in image_records:
+            image.replay(record)
+        return image

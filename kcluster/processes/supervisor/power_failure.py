@@ -1,0 +1,73 @@
+"""Simulates a power failure on the files of a server process that has ended.
+
+Everything that was synced stays. Of everything else, any part may be lost or damaged, page by page.
+The next process finds out from the boot id that this has happened (`shutdown_marker`). The sizes
+that were synced are known if the process had a `FaultyDisk`; otherwise nothing is lost.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from random import Random
+from typing import Final
+
+from kcluster.processes.servers.shutdown_marker import BOOT_ID_FILE
+from kcluster.world.disk import TEMPORARY
+from kcluster.world.platform import copy_file
+from kcluster.world.synced_sizes import SYNCED_FILE, SyncedSizes
+
+PAGE_BYTES: Final = 4096
+
+LOST_BYTES_MAX: Final = 16 << 20
+"""How much a file loses at most. Operating systems do not let older data wait for its sync."""
+
+
+def lose_power(data_dir: Path, random: Random) -> list[str]:
+    """Change the files of an ended process as a power failure may. Returns a line for each loss."""
+    # First, because the next process must not trust files that were changed in part.
+    (data_dir / BOOT_ID_FILE).write_text("of a machine that lost power")
+    synced_sizes = SyncedSizes(data_dir)
+    lost: list[str] = []
+    for path in sorted(data_dir.rglob("*")):
+        if not path.is_file() or path.name.startswith(".kcluster"):
+            continue
+        name, size = str(path.relative_to(data_dir)), path.stat().st_size
+        synced = synced_sizes.get(name)
+        if synced >= size:
+            continue
+        if path.suffix == ".log":
+            _tear(path, max(synced, size - LOST_BYTES_MAX), size, random)
+            lost.append(f"{name}: {size - synced} bytes behind {synced}")
+        elif random.random() < 0.3:
+            # The file was replaced without a sync, so its new name may be durable before its bytes.
+            path.unlink()
+            path.touch()
+            lost.append(f"{name}: emptied")
+    # What is left is on disk.
+    (data_dir / SYNCED_FILE).unlink()
+    return lost
+
+
+def _tear(path: Path, kept: int, size: int, random: Random) -> None:
+    """Damage a file behind its first `kept` bytes. Each page there stays, was never written
+    (zeros), or is partly random; or all of them are missing."""
+    if path.stat().st_nlink > 1:
+        # A snapshot shares the file.
+        copy = path.with_name(path.name + TEMPORARY)
+        copy.unlink(missing_ok=True)
+        copy_file(path, copy)
+        copy.replace(path)
+    with path.open("r+b") as file:
+        end = file.truncate(kept if random.random() < 0.4 else random.randint(kept, size))
+        page = kept
+        while page < end:
+            next_page = min((page // PAGE_BYTES + 1) * PAGE_BYTES, end)
+            chance = random.random()
+            if chance < 0.3:
+                file.seek(page)
+                file.write(bytes(next_page - page))
+            elif chance < 0.4:
+                tear = random.randint(page, next_page)
+                file.seek(tear)
+                file.write(random.randbytes(next_page - tear))
+            page = next_page

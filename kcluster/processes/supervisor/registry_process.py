@@ -1,0 +1,152 @@
+"""Starts, watches, restarts and ends the process of the schema registry, for the supervisor.
+
+The registry is not on the bus. It connects to a unix socket that the supervisor opens for it:
+
+    supervisor  --- the listening sockets ------>  registry
+                <-- one byte, when it serves ----
+
+The registry ends when that connection ends. It starts at the same time as the brokers, because it
+needs them only for requests. All its state is in `_schemas`, so it is always ended with SIGKILL.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import signal
+import socket
+from collections.abc import Callable, Coroutine
+from pathlib import Path
+from typing import Final, Protocol
+
+from kcluster.basics.model import REGISTRY
+from kcluster.processes.datadir.workdir import Workdir
+from kcluster.processes.servers.server import ServerArguments
+from kcluster.processes.supervisor.compactors import EXIT_NOT_STARTED
+from kcluster.processes.supervisor.event_texts import Fields
+from kcluster.processes.supervisor.server_process import ServerProcess
+from kcluster.processes.supervisor.spawner import Spawner
+from kcluster.processes.supervisor.waiting import Waiting, now_ms, wall_ms
+from kcluster.wire.bus.control import RegistryStatus
+from kcluster.world import process_table
+
+ENTRY: Final = "kcluster.processes.servers.registry"
+
+
+class Supervising(Protocol):
+    """The part of `Supervisor` that the registry needs."""
+
+    workdir: Workdir
+    phase: str
+    waiting: Waiting
+    on_ready: Callable[[ServerProcess], None]
+
+    def arguments(self, process: ServerProcess, endpoint: str) -> ServerArguments: ...
+    def signal(self, process: ServerProcess, number: int) -> None: ...
+    def spawn(self, work: Coroutine[object, object, None]) -> None: ...
+    def log(self, text: str) -> None: ...
+    def record_event(self, type: str, event: str, text: str, *, fields: Fields) -> None: ...
+
+
+class RegistryProcess:
+    """The registry of a running cluster. Its methods must be called on the event loop."""
+
+    def __init__(self, supervisor: Supervising, spawner: Spawner) -> None:
+        self.process = ServerProcess(REGISTRY)
+        self._supervisor = supervisor
+        self._workdir = supervisor.workdir
+        self._spawner = spawner
+        self._loop = asyncio.get_running_loop()
+        self._restart: asyncio.TimerHandle | None = None
+
+    def status(self) -> RegistryStatus:
+        process = self.process
+        return RegistryStatus(
+            self._workdir.cluster.registry_url,
+            process.state,
+            process.pid or None,
+            process_table.rss_bytes(process.pid) if process.pid else 0,
+            process_table.cpu_ms(process.pid) if process.pid else 0,
+            process.starts,
+            process.since_ms,
+            process.failure or process.last_end,
+        )
+
+    def start(self) -> None:
+        """Begin a start, unless the registry runs or starts already."""
+        self._cancel_restart()
+        if not self.process.is_active and self._supervisor.phase != "stopping":
+            self._launch()
+
+    async def kill(self) -> None:
+        """End the registry until the next `start`."""
+        self._cancel_restart()
+        while self.process.is_active:
+            self.process.commanded_end = "stopped"
+            self._supervisor.signal(self.process, signal.SIGKILL)
+            await self._supervisor.waiting.wait([REGISTRY], None)
+
+    def _cancel_restart(self) -> None:
+        if self._restart is not None:
+            self._restart.cancel()
+
+    def _launch(self) -> None:
+        self.process.launched(self._workdir.next_incarnation(), now_ms(), wall_ms())
+        self.process.fork_is_risky = self._spawner.fork_is_risky
+        self._supervisor.spawn(self._run())
+
+    async def _run(self) -> None:
+        """One process, from its start to its end."""
+        process, workdir = self.process, self._workdir
+        workdir.restore_sockets()
+        path = str(Path(workdir.cluster.sockets, f"{REGISTRY}-{process.incarnation}"))
+        ended: asyncio.Future[int] = self._loop.create_future()
+        try:
+            with socket.create_server(path, family=socket.AF_UNIX) as inbox:
+                listeners = workdir.registry_port.listen(workdir.cluster)
+                arguments = self._supervisor.arguments(process, path)
+                process.pid = await self._spawner.spawn(ENTRY, arguments, ended.set_result)
+                self._record("RegistryStarted", f"started, pid {process.pid}")
+                talk = self._loop.create_task(self._hand_over(inbox, listeners))
+                status = await asyncio.shield(ended)  # the spawner sets it in any case
+                talk.cancel()
+                await asyncio.wait([talk])
+        except OSError as error:
+            process.failure = f"it cannot be started: {error.strerror or error}"
+            status = EXIT_NOT_STARTED << 8
+        workdir.remove_inbox(REGISTRY, process.incarnation)
+        self._ended(status)
+
+    async def _hand_over(self, inbox: socket.socket, listeners: list[socket.socket]) -> None:
+        """Pass the sockets to the new process, and keep the connection until it is cancelled."""
+        inbox.setblocking(False)
+        with contextlib.suppress(OSError):  # the process has ended, which `_run` learns, too
+            connection, _ = await self._loop.sock_accept(inbox)
+            with connection:
+                socket.send_fds(connection, [b"."], [each.fileno() for each in listeners])
+                while await self._loop.sock_recv(connection, 1):
+                    self.process.was_ready = True
+                    self.process.enter("running", wall_ms())
+                    self._record("RegistryReady", f"ready at {self._workdir.cluster.registry_url}")
+                    self._supervisor.on_ready(self.process)
+
+    def _ended(self, status: int) -> None:
+        process, supervisor = self.process, self._supervisor
+        policy = self._workdir.cluster.restart
+        delay_ms = process.process_ended(status, policy, now_ms(), wall_ms())
+        if process.commanded_end:
+            process.last_end = "stopped by command"
+        text = f"ended: {process.failure or process.last_end}"
+        supervisor.log(f"registry {text}")
+        self._record("RegistryDied", text, how=process.last_end, reason=process.failure)
+        if process.state == "starting":  # a fork may have caused the crash
+            self._spawner.may_fork = False
+            self._launch()
+        elif delay_ms is not None:
+            self._restart = self._loop.call_later(delay_ms / 1000, self.start)
+        elif not process.commanded_end:
+            self._workdir.registry_port.stop_listening()  # nobody would handle waiting requests
+
+    def _record(self, event: str, text: str, **fields: str) -> None:
+        self._supervisor.record_event("process", event, text, fields={**fields})
+        self._supervisor.waiting.changed(REGISTRY)

@@ -1,0 +1,171 @@
+"""The state of each server process, and the decision whether it is restarted when it has ended.
+
+      stopped --launch--> starting --Ready--> running <--pause/resume--> paused
+                             |                   |                          |
+                             '-------------------+--- process ends ---------'
+                                                          |
+                by command: killed or stopped             '--- else: failed --backoff--> launch
+
+This module does no I/O. The supervisor passes in the times, and carries out the decisions.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+
+import msgspec
+
+from kcluster.wire.bus.faults import SetFaults
+from kcluster.wire.bus.servers import ProcessState
+
+BACKOFF_FIRST_MS = 100
+BACKOFF_MAX_MS = 10_000
+HEALTHY_MS = 10_000
+"""After a process has run for this long, the next back-off starts from the beginning."""
+
+EXIT_REFUSED = 78
+"""The exit code of a process that cannot run with its configuration (EX_CONFIG of sysexits.h). It
+is not restarted, because it would fail again."""
+
+
+CRASHES = frozenset({signal.SIGABRT, signal.SIGBUS, signal.SIGILL, signal.SIGSEGV, signal.SIGTRAP})
+
+
+class ServerProcess(msgspec.Struct):
+    """A broker or the coordinator (id COORDINATOR), with the state of its current process."""
+
+    id: int
+    state: str = "stopped"
+    """starting, running, paused, stopped, killed or failed."""
+    incarnation: int = 0
+    pid: int = 0
+    """0 when there is no process."""
+    endpoint: str = ""
+    """The address of its inbox; empty until the process has reported it."""
+    since_ms: int = 0
+    """Wall clock time of the last change of `state`."""
+    started_ms: int = 0
+    """Monotonic time of the last start."""
+    starts: int = 0
+    fork_is_risky: bool = False
+    """Whether this process was forked on a system whose libraries may crash after that. If it does
+    before it is ready, it is started again at once, as a new interpreter."""
+    was_ready: bool = False
+    """Whether this incarnation has been ready."""
+    commanded_end: str = ""
+    """The state after the process has ended, when a command causes that: "killed" or "stopped".
+    Empty when no command does."""
+    recovered: tuple[int, int] | None = None
+    """(bytes recovered, total bytes) while the broker recovers its logs."""
+    moved_ms: int = 0
+    """Monotonic time at which the broker last reported the progress of its recovery."""
+    sealed: int = 0
+    """The number of the last `Seal` to which the process has responded."""
+    faults: SetFaults | None = None
+    """The faults that this incarnation was last told to carry out."""
+    faults_set: int = 0
+    """The revision of the faults that the process has confirmed."""
+    has_stopped_logs: bool = False
+    """Whether a log of this incarnation has failed, so that only a restart helps (INV-15)."""
+    clock_moved: int = 0
+    """The number of the last `MoveClock` to which the process has responded."""
+    ahead_ms: int = 0
+    """How far the cluster's clock was ahead of the real time then."""
+    failure: str = ""
+    """Why the process cannot continue, as it has reported itself."""
+    last_end: str = ""
+    """How the process last ended, for users."""
+    ended_ns: int = 0
+    """Monotonic time at which the supervisor learned of the last end."""
+    failures: int = 0
+    """The number of consecutive failures soon after a start."""
+
+    @property
+    def has_process(self) -> bool:
+        return self.pid != 0
+
+    @property
+    def is_active(self) -> bool:
+        """Whether the process exists or is being created."""
+        return self.has_process or self.state == "starting"
+
+    def launched(self, incarnation: int, now_ms: int, wall_ms: int) -> None:
+        assert not self.has_process, "the previous process has not ended"
+        self.incarnation = incarnation
+        self.endpoint = ""
+        self.commanded_end = self.failure = ""
+        self.was_ready = self.has_stopped_logs = False
+        self.faults = None
+        self.recovered = None
+        if self.state != "starting":  # else it is the second attempt of the same start
+            self.starts += 1
+        self.started_ms = now_ms
+        self.enter("starting", wall_ms)
+
+    def enter(self, state: str, wall_ms: int) -> None:
+        self.state = state
+        self.since_ms = wall_ms
+
+    def process_ended(self, status: int, policy: str, now_ms: int, wall_ms: int) -> int | None:
+        """The process has ended with this `status` of waitpid(2). Returns the time in ms until its
+        restart, or None when it is not to be restarted. In state "starting" it is to be started at
+        once."""
+        self.pid = 0
+        self.endpoint = ""
+        self.last_end = end_text(status)
+        if self.commanded_end:
+            self.last_end += " by command"
+            self.enter(self.commanded_end, wall_ms)
+            if self.commanded_end == "killed" and policy == "always":
+                return self._backoff(now_ms)
+            return None
+        if status == 0:
+            self.enter("stopped", wall_ms)
+            return self._backoff(now_ms) if policy == "always" else None
+        if self.fork_is_risky and not self.was_ready and has_crashed(status):
+            self.enter("starting", wall_ms)
+            return 0
+        self.enter("failed", wall_ms)
+        is_refused = os.WIFEXITED(status) and os.WEXITSTATUS(status) == EXIT_REFUSED
+        return None if policy == "no" or is_refused else self._backoff(now_ms)
+
+    def _backoff(self, now_ms: int) -> int:
+        if now_ms - self.started_ms >= HEALTHY_MS:
+            self.failures = 0
+        delay_ms: int = min(BACKOFF_FIRST_MS << min(self.failures, 16), BACKOFF_MAX_MS)
+        self.failures += 1
+        return delay_ms
+
+    def stalled(self, patience_ms: int) -> str:
+        """Why the supervisor does not wait for its start any longer."""
+        if self.recovered is None:
+            return "it was not ready in time"
+        done, total = self.recovered
+        percent = 100 * done // max(total, 1)
+        return (
+            f"it had recovered {percent} % of its logs, and made no progress for"
+            f" {patience_ms / 1000:.1f} s"
+        )
+
+    def as_state(self) -> ProcessState:
+        """The state as it is announced to all processes."""
+        return ProcessState(self.id, self.incarnation, self.endpoint, self.pid, self.state)
+
+
+def has_crashed(status: int) -> bool:
+    """Whether the process was ended by a signal that shows a fault in its own code."""
+    return status >= 0 and os.WIFSIGNALED(status) and os.WTERMSIG(status) in CRASHES
+
+
+def end_text(status: int) -> str:
+    """Describes a status of waitpid(2). -1 stands for an unknown one."""
+    if status == -1:
+        return "ended"
+    if os.WIFSIGNALED(status):
+        number = os.WTERMSIG(status)
+        try:
+            return signal.Signals(number).name
+        except ValueError:
+            return f"signal {number}"
+    return f"exit {os.waitstatus_to_exitcode(status)}"

@@ -1,0 +1,196 @@
+"""Saves the state of a running cluster, and restores it.
+
+    save      all server processes stand still (SIGSTOP) while their files are linked and copied
+    restore   all are killed, their directories are replaced, and they start again
+
+Everything that was acknowledged was written to the files of all in-sync replicas before. So a
+snapshot has the state after a crash of all processes at one moment, and brokers recover from it in
+the same way. A process that stands still for less than a session timeout has no effect on clients.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+from kcluster.basics.model import COORDINATOR
+from kcluster.errors import CorruptLogError, NotRunning, UsageError
+from kcluster.processes.datadir import snapshot_files as files
+from kcluster.processes.datadir.workdir import process_name
+from kcluster.processes.supervisor.server_process import ServerProcess
+from kcluster.processes.supervisor.waiting import now_ms, wall_ms
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus.sealing import Seal
+from kcluster.world import platform, process_table
+
+if TYPE_CHECKING:
+    from kcluster.processes.supervisor.supervisor import Supervisor
+
+
+SEALED_BYTES_MIN: Final = 256 << 10
+"""Smaller segments are copied, which is faster than to begin new ones."""
+
+SEAL_MS: Final = 1_000
+"""How long a snapshot waits for brokers to begin new segments. It copies what is left."""
+
+
+class Snapshots:
+    def __init__(self, supervisor: Supervisor) -> None:
+        self._supervisor = supervisor
+        self._lock = asyncio.Lock()
+        self._seals = 0
+
+    async def carry_out(self, command: c.SaveSnapshot | c.RestoreSnapshot) -> c.Done:
+        """Raises UsageError when the command is refused, and StartFailed when a process does not
+        start after a restore."""
+        async with self._lock:
+            if isinstance(command, c.SaveSnapshot):
+                await self._save(command.name, now_ms() + command.timeout_ms)
+            else:
+                await self._restore(command.name, command.timeout_ms)
+        return c.Done(sorted(self._supervisor.processes))
+
+    # --- save -----------------------------------------------------------------------------
+
+    async def _save(self, name: str, deadline: int) -> None:
+        supervisor = self._supervisor
+        directory = supervisor.workdir.directory
+        files.check_snapshot_name(name)
+        if any(known.name == name for known in files.list_snapshots(directory)):
+            raise UsageError(
+                f"snapshot {name} exists", "a snapshot does not change; choose another name",
+                "kcluster snapshot ls",
+            )  # fmt: skip
+        await self._await_started(deadline)
+        await self._seal()
+        await self._await_started(deadline)  # another process may have been started meanwhile
+        processes = supervisor.processes
+        names = {id: process_name(id) for id in processes}
+        ready = [
+            names[id] for id, process in processes.items() if process.pid and process.was_ready
+        ]
+        snapshot = files.Snapshot(
+            name,
+            wall_ms(),
+            supervisor.workdir.cluster.brokers,
+            [id for id, process in processes.items() if process.state in ("killed", "stopped")],
+            platform.boot_id(),
+        )
+        try:
+            with self._standing_still():
+                copied = files.copy_cluster(directory, list(names.values()), ready)
+            if not supervisor.workdir.cluster.is_ephemeral:
+                await asyncio.to_thread(os.sync)
+            files.complete(copied, snapshot)
+        except OSError as error:
+            raise _failed(f"snapshot {name} was not saved", error) from error
+
+    async def _await_started(self, deadline: int) -> None:
+        """Wait until no process is starting. The pid of a new one may not be known yet."""
+        supervisor = self._supervisor
+        processes = supervisor.processes.values()
+        if starting := await supervisor.waiting.wait_for_all(
+            processes,
+            lambda p: p.state != "starting" and (p.state != "running" or p.has_process),
+            deadline,
+        ):
+            raise UsageError(
+                f"{process_name(starting[0])} is still starting",
+                "a snapshot is saved when no process is starting",
+                f"kcluster status -c {supervisor.workdir.cluster.name}",
+            )
+
+    async def _seal(self) -> None:
+        """Have the brokers begin new segments where much would have to be copied."""
+        supervisor = self._supervisor
+        self._seals += 1
+        brokers = [
+            process
+            for id, process in supervisor.processes.items()
+            if id != COORDINATOR and process.state == "running"
+        ]
+        supervisor.send([process.id for process in brokers], Seal(self._seals, SEALED_BYTES_MIN))
+        await supervisor.waiting.wait_for_all(
+            brokers, lambda p: not p.has_process or p.sealed >= self._seals, now_ms() + SEAL_MS
+        )
+
+    @contextlib.contextmanager
+    def _standing_still(self) -> Iterator[None]:
+        """Stop all server processes meanwhile. The supervisor's event loop waits, too, so no
+        command can change their state."""
+        running = [
+            process
+            for id, process in sorted(self._supervisor.processes.items())
+            if process.has_process and not process_table.is_stopped(process.pid)
+        ]
+        try:
+            for process in running:
+                self._supervisor.signal(process, signal.SIGSTOP)
+            for process in running:
+                process_table.await_stopped(process.pid)
+            yield
+        finally:
+            # The brokers first, so that the coordinator finds their heartbeats.
+            for process in reversed(running):
+                self._supervisor.signal(process, signal.SIGCONT)
+
+    # --- restore --------------------------------------------------------------------------
+
+    async def _restore(self, name: str, timeout_ms: int) -> None:
+        supervisor = self._supervisor
+        directory = supervisor.workdir.directory
+        snapshot = files.find_snapshot(directory, name)
+        ended = [id for id, process in supervisor.processes.items() if not process.is_active]
+        try:
+            files.prepare(directory, snapshot, platform.boot_id())
+            supervisor.phase = "starting"  # so that no process is restarted
+            supervisor.faults.end_all("FaultEnded", "ended, because a snapshot is restored")
+            text = f"restores the cluster from snapshot {name}"
+            supervisor.record_event("process", "Restored", text, supervisor.processes[COORDINATOR])
+            await self._end_all()
+            files.commit(directory, snapshot)
+            ended = snapshot.ended
+            self._restore_brokers(snapshot)
+        except (OSError, CorruptLogError) as error:
+            raise _failed(f"snapshot {name} was not restored", error) from error
+        finally:
+            if supervisor.phase == "starting":
+                try:
+                    await supervisor.up(timeout_ms, ended)
+                finally:
+                    supervisor.phase = "up"
+        supervisor.spawn(asyncio.to_thread(files.delete_old, directory))
+
+    async def _end_all(self) -> None:
+        supervisor = self._supervisor
+        for id in supervisor.processes:
+            supervisor.cancel_restart(id)
+        if supervisor.registry is not None:
+            await supervisor.registry.kill()
+        while running := [id for id, process in supervisor.processes.items() if process.is_active]:
+            for id in running:
+                supervisor.processes[id].commanded_end = "killed"
+                supervisor.signal(supervisor.processes[id], signal.SIGKILL)
+            await supervisor.wait_ended(running)
+        if supervisor.phase == "stopping":
+            raise NotRunning("the cluster is being stopped", "", "kcluster up")
+        await supervisor.compactors.wait_ended(supervisor.processes)
+
+    def _restore_brokers(self, snapshot: files.Snapshot) -> None:
+        """Give the cluster the brokers that it had."""
+        supervisor = self._supervisor
+        wanted = {broker.id for broker in snapshot.brokers}
+        supervisor.workdir.restore_brokers(snapshot.brokers)
+        for id in wanted - supervisor.processes.keys():
+            supervisor.processes[id] = ServerProcess(id)
+        for id in supervisor.processes.keys() - wanted - {COORDINATOR}:
+            supervisor.remove(id)
+
+
+def _failed(what: str, error: Exception) -> UsageError:
+    why = error.strerror if isinstance(error, OSError) else None
+    return UsageError(what, why or str(error), "kcluster snapshot ls")

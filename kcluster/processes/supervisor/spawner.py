@@ -1,0 +1,163 @@
+"""Starts the server processes, and reports their ends to the supervisor.
+
+    Spawner.fork    forks the zygote, before the supervisor has threads
+    .start          connects it with the event loop
+    .spawn          starts a server
+
+When the zygote has ended, each server is a new interpreter, which takes much longer to start.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import os
+import signal
+import socket
+from collections import deque
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from kcluster.processes.servers import zygote
+from kcluster.processes.servers.server import ServerArguments
+from kcluster.processes.servers.zygote import Ended, Started
+from kcluster.world import platform
+from kcluster.world.process_table import PidWatch
+
+OnExit = Callable[[int], None]
+"""Receives the status of waitpid(2), or -1 when that is unknown."""
+
+_decoder: msgspec.json.Decoder[Started | Ended] = msgspec.json.Decoder(Started | Ended)
+
+
+class Spawner:
+    def __init__(
+        self, channel: socket.socket | None = None, guard: int = 0, *, is_portable: bool = False
+    ) -> None:
+        """`channel` leads to the zygote. `guard` is its pid when it is the parent of the servers,
+        and else 0."""
+        self._channel = channel
+        self._guard = guard
+        self._is_portable = is_portable
+        self._requests: asyncio.StreamWriter | None = None
+        self._listener: asyncio.Task[None] | None = None
+        self._responses: deque[asyncio.Future[int]] = deque()
+        self._guarded: dict[int, asyncio.Future[int]] = {}
+        """By pid: the status with which the guard's child has ended."""
+        self._watches: dict[int, PidWatch] = {}
+        self.may_fork = True
+        """The supervisor sets this to False when a server has crashed because it was forked."""
+
+    @classmethod
+    def fork(cls, entries: Sequence[str], *, is_portable: bool = False) -> Spawner:
+        """Create a `Spawner` with a zygote that imports the modules `entries`. Must be called
+        before the process starts a thread. `is_portable` does as on systems other than Linux."""
+        is_portable = is_portable or not platform.become_subreaper()
+        ours, theirs = socket.socketpair()
+        supervisor = os.getpid()
+        if is_portable and not platform.may_fork():
+            pid = zygote.start_itself(theirs, entries)
+        elif not (pid := os.fork()):
+            ours.close()
+            os._exit(zygote.run(theirs, supervisor, entries, is_guard=is_portable))
+        theirs.close()
+        return cls(ours, pid if is_portable else 0, is_portable=is_portable)
+
+    @property
+    def fork_is_risky(self) -> bool:
+        """Whether the next server is forked on a system whose libraries may crash after that."""
+        return self.may_fork and self._guard != 0
+
+    async def start(self, log_path: Path) -> None:
+        """Connect with the zygote, which writes its errors to this file."""
+        if self._channel is not None:
+            reader, self._requests = await asyncio.open_unix_connection(sock=self._channel)
+            self._request(zygote.Speak(str(log_path)))
+            self._listener = asyncio.create_task(self._listen(reader))
+
+    async def spawn(self, entry: str, arguments: ServerArguments, on_exit: OnExit) -> int:
+        """Start a server process, and return its pid. `on_exit` is called when it has ended. Raises
+        OSError when the system cannot create a process."""
+        arguments = msgspec.structs.replace(
+            arguments, parent=self._guard or os.getpid(), is_portable=self._is_portable
+        )
+        if self._requests is not None:
+            response: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+            self._responses.append(response)
+            self._request(zygote.Start(entry, arguments, self.may_fork))
+            with contextlib.suppress(ConnectionError):
+                pid = await response
+                if not pid:
+                    raise OSError(errno.EAGAIN, os.strerror(errno.EAGAIN))
+                if ended := self._guarded.get(pid):
+                    ended.add_done_callback(lambda _: on_exit(self._guarded.pop(pid).result()))
+                else:
+                    self._watch(pid, on_exit)
+                return pid
+            arguments = msgspec.structs.replace(arguments, parent=os.getpid())
+        pid = zygote.start_interpreter(entry, arguments)
+        self._watch(pid, on_exit)
+        return pid
+
+    def close(self) -> None:
+        """Close the connection to the zygote, which then ends."""
+        if self._listener is not None:
+            self._listener.cancel()
+        if self._requests is not None:
+            self._requests.close()
+            self._requests = None
+        elif self._channel is not None:
+            self._channel.close()
+        for watch in self._watches.values():
+            watch.close()
+        self._watches.clear()
+
+    def _request(self, message: zygote.Start | zygote.Speak) -> None:
+        assert self._requests is not None
+        self._requests.write(msgspec.json.encode(message) + b"\n")
+
+    async def _listen(self, reader: asyncio.StreamReader) -> None:
+        with contextlib.suppress(ConnectionError):
+            async for line in reader:
+                match _decoder.decode(line):
+                    case Started(pid):
+                        if self._guard and pid:
+                            self._guarded[pid] = asyncio.get_running_loop().create_future()
+                        self._responses.popleft().set_result(pid)
+                    case Ended(pid, status):
+                        self._guarded[pid].set_result(status)
+        self._zygote_ended()
+
+    def _zygote_ended(self) -> None:
+        """Nobody else reports the ends of a guard's children now. They end by themselves, unless
+        they are paused."""
+        assert self._requests is not None
+        self._requests.close()
+        self._requests = None
+        self._guard = 0
+        for pid, ended in self._guarded.items():
+            if not ended.done():
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+                self._watch(pid, partial(_killed, ended))
+        while self._responses:
+            self._responses.popleft().set_exception(ConnectionError("the zygote has ended"))
+
+    def _watch(self, pid: int, on_exit: OnExit) -> None:
+        """For processes that the guard does not watch."""
+
+        def ended(pid: int, status: int) -> None:
+            del self._watches[pid]
+            on_exit(status)
+
+        loop = asyncio.get_running_loop()
+        self._watches[pid] = PidWatch(loop, pid, ended, portable=self._is_portable)
+
+
+def _killed(ended: asyncio.Future[int], status: int) -> None:
+    """The guard's child has ended, after the guard. So the system does not tell its status."""
+    ended.set_result(signal.SIGKILL)

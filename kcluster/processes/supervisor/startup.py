@@ -1,0 +1,462 @@
+"""Handles the request of the program that started the supervisor, and runs the cluster to its end.
+
+That program (the command line, the library or a test) is called the starter. It writes a request to
+our standard input and reads lines of progress from our standard output, as `wire/bus/control.py`
+describes. It may end at any time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import gc
+import os
+import select
+import signal
+import time
+import traceback
+from pathlib import Path
+
+import msgspec
+
+from kcluster.basics import extras
+from kcluster.basics.model import SUPERVISOR
+from kcluster.config.users import stored_warnings
+from kcluster.errors import InvalidInput, UsageError
+from kcluster.processes.datadir import certificates
+from kcluster.processes.datadir.links import InUse
+from kcluster.processes.datadir.small_files import open_log
+from kcluster.processes.datadir.workdir import (
+    ClusterFile,
+    Workdir,
+    holder,
+    locate,
+    process_name,
+    read_cluster,
+)
+from kcluster.processes.inherited import close_input_and_output
+from kcluster.processes.network.listeners import apply_listener_options, checked_listeners, notes
+from kcluster.processes.supervisor.commands import Commands
+from kcluster.processes.supervisor.control_server import ControlServer
+from kcluster.processes.supervisor.deletion_watch import DeletionWatch
+from kcluster.processes.supervisor.server_process import ServerProcess
+from kcluster.processes.supervisor.spawner import Spawner
+from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
+from kcluster.supervisor_client.control import ControlClient
+from kcluster.supervisor_client.wording import command, option, worded_for
+from kcluster.wire.bus import control as c
+from kcluster.wire.security import Security
+from kcluster.world.process_table import PidWatch
+
+DEFAULT_BROKERS = 3
+REQUEST_READ_BYTES = 1 << 16
+STOP_TIMEOUT_MS = 30_000
+
+JOIN_POLL_S = 0.02
+"""How often a start checks whether another supervisor of the same cluster has finished."""
+
+TOLD_AFTER_S = 2.0
+"""After this time the user is told that the start waits for another supervisor."""
+
+LOG_LINES_SHOWN = 8
+"""The number of log lines that are shown of a process that ended during its start."""
+
+
+class Starter:
+    """Sends lines to the starter. When that has ended, they are dropped.
+
+    The library reads nothing more once the cluster is up, and a terminal can be stopped. So lines
+    about progress are also dropped when they do not fit into the pipe: the cluster must not wait.
+    """
+
+    def __init__(self) -> None:
+        self._begin_ns = time.monotonic_ns()
+
+    def write(self, line: c.Line) -> None:
+        """A line about progress gets its `elapsed_ms` here."""
+        if isinstance(line, c.Progress):
+            if line.event != "up" and not _has_room():
+                return
+            elapsed_ms = round((time.monotonic_ns() - self._begin_ns) / 1e6, 1)
+            line = msgspec.structs.replace(line, elapsed_ms=elapsed_ms)
+        with contextlib.suppress(OSError):
+            os.write(1, msgspec.json.encode(line) + b"\n")
+
+    def ready(self, process: ServerProcess) -> None:
+        self.write(c.Progress("ready", process.id, f"pid {process.pid}"))
+
+    def recovering(self, process: ServerProcess) -> None:
+        if process.recovered is not None:
+            done, total = process.recovered
+            self.write(c.Progress("recovering", process.id, done_bytes=done, total_bytes=total))
+
+
+def _has_room() -> bool:
+    """Whether our output takes a line without waiting. For a pipe, Linux says so when there is room
+    for 4096 bytes (pipe(7), PIPE_BUF)."""
+    return bool(select.select([], [1], [], 0)[1])
+
+
+def serve(spawner: Spawner) -> int:
+    """Read the request of the starter, run the cluster, and return the exit code."""
+    gc.freeze()
+    gc.enable()
+    request = b""
+    while b"\n" not in request:
+        data = os.read(0, REQUEST_READ_BYTES)
+        if not data:
+            return 0  # the starter does not need a supervisor after all
+        request += data
+    # The starter may have written "stop" already. That is handled later.
+    request, _, more = request.partition(b"\n")
+    up = msgspec.json.decode(request, type=c.Up)
+    with worded_for(up.reader):
+        return _run(up, spawner, more)
+
+
+def _run(up: c.Up, spawner: Spawner, more: bytes) -> int:
+    """`more` is what the starter has written after its request."""
+    starter = Starter()
+    try:
+        up = checked_listeners(up)
+        workdir = _claim_or_join(up, starter)
+    except UsageError as error:
+        starter.write(c.Refused.of(error))
+        return error.exit_code
+    except OSError as error:
+        starter.write(_disk_refusal(up, error))
+        return 1
+    if workdir is None:
+        return 0
+    if isinstance(workdir, c.Running):
+        starter.write(workdir)
+        return 1
+    try:
+        return asyncio.run(_supervise(up, workdir, spawner, starter, more))
+    except OSError as error:
+        starter.write(_disk_refusal(up, error))
+        with contextlib.suppress(OSError):  # the log is on the same disk
+            traceback.print_exc()
+        return 1
+
+
+def _disk_refusal(up: c.Up, error: OSError) -> c.Refused:
+    """The response when the operating system refuses something, for example because the disk is
+    full or the directory belongs to another user."""
+    where = f" at {error.filename}" if error.filename else ""
+    return c.Refused(
+        f"cluster {up.name} cannot start",
+        f"{error.strerror or error}{where}",
+        "TMPDIR=PATH, a directory on another disk"
+        if up.is_ephemeral
+        else command(name=up.name, directory="PATH"),
+    )
+
+
+def _claim_or_join(up: c.Up, starter: Starter) -> Workdir | c.Running | None:
+    """Take the directory of the cluster. When the cluster runs already, returns how it differs from
+    the request. While another supervisor starts or stops the cluster, this waits; it returns None
+    when the starter gives up."""
+    directory = Path(up.directory) if up.directory else None
+    begin_s = time.monotonic()
+    has_told = False
+    while True:
+        try:
+            return _claim(up)
+        except UsageError as error:
+            place = directory or locate(up.name)
+            pid = holder(place)
+            stored = read_cluster(place)
+            is_in_use = pid is not None or isinstance(error, InUse)
+            if not is_in_use or (stored and stored.name != up.name):
+                raise
+            running = _running(up, place, pid, stored)
+            waited_s = time.monotonic() - begin_s
+            if running is not None:
+                return running
+            if waited_s > up.timeout_ms / 1000:
+                raise
+            if waited_s > TOLD_AFTER_S and not has_told:
+                has_told = True
+                text = f"waiting for pid {pid}, which starts or ends cluster {up.name}"
+                starter.write(c.Progress("waiting", text=text))
+        if select.select([0], [], [], JOIN_POLL_S)[0]:
+            return None  # the starter has written "stop", or has ended
+
+
+def _running(
+    up: c.Up, directory: Path, pid: int | None, cluster: ClusterFile | None
+) -> c.Running | None:
+    """The cluster that runs in the directory under the supervisor `pid`. None while it starts or
+    stops. Raises UsageError when the supervisor does not respond."""
+    if cluster is None or cluster.supervisor_pid != pid or not cluster.control_endpoint:
+        return None
+    with ControlClient(cluster.control_endpoint, up.name, pid) as control:
+        if control.describe().phase != "up":
+            return None
+    differences = _differences(up, cluster)
+    hint = _other_number(up, cluster) if len(differences) == 1 else ""
+    return c.Running(up.name, str(directory), cluster.bootstrap, differences, hint)
+
+
+def _claim(up: c.Up) -> Workdir:
+    """Take the directory of the cluster, and set it up as requested."""
+    workdir = Workdir.claim(
+        up.name,
+        Path(up.directory) if up.directory else None,
+        is_ephemeral=up.is_ephemeral,
+        in_memory=up.in_memory,
+        is_fresh=up.is_fresh,
+    )
+    try:
+        cluster = workdir.cluster
+        _set_first_id(up, cluster)
+        apply_listener_options(cluster, up)
+        cluster.restart = up.restart if up.restart is not None else cluster.restart
+        cluster.options = up.options if up.options is not None else cluster.options
+        cluster.transport = up.transport if up.transport is not None else cluster.transport
+        cluster.security = _security(up, cluster)
+        has_registry = bool(cluster.registry_port) if up.has_registry is None else up.has_registry
+        if has_registry:
+            extras.require("registry", "the schema registry")
+        if cluster.security.has_tls:
+            # This can take long, and another program could take a port that was chosen before it.
+            certificates.prepare(
+                workdir.security_dir,
+                certificates.hosts_of(cluster),
+                certificates.addresses_of(cluster),
+            )
+        count = up.brokers or len(cluster.brokers) or DEFAULT_BROKERS
+        workdir.set_up_brokers(count, up.port, is_any_port=up.is_any_port, racks=up.racks)
+        if has_registry:
+            workdir.set_up_registry(is_any_port=up.is_any_port)
+        else:
+            cluster.registry_port = 0
+        cluster.supervisor_pid = os.getpid()
+        cluster.control_endpoint = ""
+        workdir.open_sockets()
+        workdir.settle()
+    except (UsageError, OSError):
+        workdir.abandon()
+        raise
+    return workdir
+
+
+def _security(up: c.Up, cluster: ClusterFile) -> Security:
+    """Raises UsageError when clients could avoid authentication."""
+    now = cluster.security
+    wanted = Security(
+        now.has_tls if up.has_tls is None else up.has_tls,
+        now.mechanisms if up.mechanisms is None else up.mechanisms,
+        now.has_acls if up.has_acls is None else up.has_acls,
+    )
+    if cluster.transport == "tcp" and (wanted.mechanisms or wanted.has_acls):
+        raise InvalidInput(
+            f"--transport tcp cannot be used with {option('auth')} or {option('acls')}",
+            "every user of this machine could connect to the ports between the cluster's processes,"
+            " where nobody has to sign in",
+            f"kcluster up -c {up.name} --transport ipc",
+        )
+    return wanted
+
+
+def _set_first_id(up: c.Up, cluster: ClusterFile) -> None:
+    """Raises UsageError when the cluster already has brokers with other ids."""
+    if up.first_id is None or up.first_id == cluster.first_id:
+        return
+    if cluster.brokers:
+        ids = ", ".join(str(broker.id) for broker in cluster.brokers)
+        raise UsageError(
+            f"the broker ids of cluster {up.name} begin at {cluster.first_id}, not {up.first_id}",
+            f"its brokers are {ids}, and a broker keeps its id",
+            command(name="OTHER", first_id=up.first_id),
+        )
+    cluster.first_id = up.first_id
+
+
+def _other_number(up: c.Up, cluster: ClusterFile) -> str:
+    """The command that adds or removes one broker, when the request has another number of them."""
+    if up.brokers is None or up.brokers == len(cluster.brokers):
+        return ""
+    if up.brokers > len(cluster.brokers):
+        return f"kcluster add-broker -c {up.name}"
+    return f"kcluster remove-broker {cluster.brokers[-1].id} -c {up.name}"
+
+
+def _differences(up: c.Up, cluster: ClusterFile) -> list[str]:
+    first_port = cluster.brokers[0].port if cluster.brokers else None
+    pairs: list[tuple[str, object, object]] = [
+        ("brokers", up.brokers, len(cluster.brokers)),
+        ("first-id", up.first_id, cluster.first_id),
+        ("port", None if up.is_any_port else up.port, first_port),
+        ("host", up.host, cluster.host),
+        ("advertise", up.advertise, cluster.advertise),
+        ("containers", up.has_containers, cluster.has_containers),
+        (
+            "listen",
+            None if up.listen is None else " ".join(up.listen),
+            " ".join(other.text for other in cluster.listeners),
+        ),
+        ("restart", up.restart, cluster.restart),
+        ("transport", up.transport, cluster.transport),
+        ("tls", up.has_tls, cluster.security.has_tls),
+        (
+            "auth",
+            None if up.mechanisms is None else ",".join(up.mechanisms) or "none",
+            ",".join(cluster.security.mechanisms) or "none",
+        ),
+        ("acls", up.has_acls, cluster.security.has_acls),
+        ("schema-registry", up.has_registry, bool(cluster.registry_port)),
+        ("racks", _racks(up), ",".join(broker.rack for broker in cluster.brokers)),
+        ("ephemeral", up.is_ephemeral or None, cluster.is_ephemeral),
+        ("fresh", up.is_fresh or None, False),
+    ]
+    for key, value in (up.options or {}).items():
+        pairs.append((f"-X {key}", value, cluster.options.get(key)))
+    return [
+        f"{name}: requested {_shown(requested)}, running with {_shown(current)}"
+        for name, requested, current in pairs
+        if requested is not None and requested != current
+    ]
+
+
+def _racks(up: c.Up) -> str | None:
+    """The requested rack of each broker, separated by commas."""
+    if up.racks is None or up.brokers is None:
+        return None if up.racks is None else ",".join(up.racks)
+    return ",".join(up.racks[index % len(up.racks)] for index in range(up.brokers))
+
+
+def _shown(value: object) -> str:
+    return "the default" if value is None else str(value)
+
+
+async def _supervise(
+    up: c.Up, workdir: Workdir, spawner: Spawner, starter: Starter, more: bytes
+) -> int:
+    loop = asyncio.get_running_loop()
+    cluster = workdir.cluster
+    try:
+        log = open_log(workdir.log_path(SUPERVISOR))
+        os.dup2(log, 2)
+        os.close(log)
+        os.chdir(workdir.directory)
+        await spawner.start(workdir.log_path(SUPERVISOR))
+        supervisor = Supervisor(workdir, spawner, loop)
+        cluster.control_endpoint = workdir.control_endpoint()
+        commands = Commands(supervisor)
+        control = ControlServer(cluster.control_endpoint, commands, loop)
+        workdir.save()
+    except OSError:  # the disk is full
+        workdir.abandon()
+        raise
+    deletion_watch = DeletionWatch(supervisor, commands, control, loop)
+    stops = _StopRequests(supervisor, commands, loop)
+    stops.listen(in_foreground=not up.is_detached)
+    supervisor.on_ready = starter.ready
+    supervisor.on_recovery = starter.recovering
+    refused = None
+    was_too_slow = False
+    starting = asyncio.ensure_future(supervisor.up(up.timeout_ms))
+    stops.starting = starting
+    stops.read_lines(more)
+    try:
+        await starting
+        shown = [*notes(cluster), *stored_warnings(cluster.options), *workdir.notes]
+        if cluster.security.text:
+            shown.insert(0, f"security: {cluster.security.text}; for clients: kcluster env --help")
+        if cluster.registry_url:
+            shown.insert(0, f"schema registry: {cluster.registry_url}")
+        directory = str(workdir.directory)
+        starter.write(c.Progress("up", text=directory, bootstrap=cluster.bootstrap, notes=shown))
+    except StartFailed as failed:
+        refused = _start_refusal(failed, workdir)
+        was_too_slow = failed.process.has_process
+        await supervisor.down(0, is_forced=True)
+        commands.ended.set()
+    except asyncio.CancelledError:
+        pass  # a request to stop came first, and `stops` carries it out
+    if up.is_detached and refused is None:
+        close_input_and_output()
+    await commands.ended.wait()
+    deletion_watch.close()
+    control.close()
+    supervisor.close()
+    if refused is None:
+        workdir.release()
+    else:
+        workdir.withdraw()
+        if not workdir.log_path(SUPERVISOR).exists():
+            # The files of the cluster are deleted. What is left to examine is the machine.
+            longer = command(timeout=max(1, up.timeout_ms // 500))
+            refused = msgspec.structs.replace(
+                refused, hint=longer if was_too_slow else "kcluster doctor"
+            )
+    if problem := refused or deletion_watch.problem:
+        starter.write(problem)
+        return 1
+    starter.write(c.Progress("stopped"))
+    return 0
+
+
+def _start_refusal(failed: StartFailed, workdir: Workdir) -> c.Refused:
+    name = process_name(failed.process.id)
+    path = workdir.log_path(failed.process.id)
+    lines = []
+    with contextlib.suppress(OSError):
+        lines = path.read_text("utf-8", "replace").splitlines()[-LOG_LINES_SHOWN:]
+    why = "\n".join([failed.reason, *(f"  | {line}" for line in lines)])
+    return c.Refused(f"{name} did not start", why, f"less {path}")
+
+
+class _StopRequests:
+    """Stops the cluster on a signal. In the foreground, also when the starter says so or ends."""
+
+    def __init__(
+        self, supervisor: Supervisor, commands: Commands, loop: asyncio.AbstractEventLoop
+    ) -> None:
+        self._supervisor = supervisor
+        self._commands = commands
+        self._loop = loop
+        self._requests = 0
+        self._unread = b""
+        self.starting: asyncio.Future[None] | None = None
+
+    def listen(self, *, in_foreground: bool) -> None:
+        for number in (signal.SIGTERM, signal.SIGINT):
+            self._loop.add_signal_handler(number, self._stop)
+        signal.signal(signal.SIGHUP, signal.SIG_IGN)
+        signal.signal(signal.SIGPIPE, signal.SIG_IGN)
+        if in_foreground:
+            self._loop.add_reader(0, self._read_input)
+            # A child that the starter has forked may keep our standard input open, as with Python's
+            # `multiprocessing`. So the end of the starter's process is watched, too.
+            if starter := os.getppid():  # 0 when it is outside of our container
+                PidWatch(self._loop, starter, lambda pid, status: self._stop())
+
+    def _read_input(self) -> None:
+        data = os.read(0, 256)
+        if not data:
+            self._loop.remove_reader(0)
+            self._stop()
+            return
+        self.read_lines(data)
+
+    def read_lines(self, data: bytes) -> None:
+        *lines, self._unread = (self._unread + data).split(b"\n")
+        for line in lines:
+            if line == b"kill":
+                self._requests += 1
+            if line in (b"stop", b"kill"):
+                self._stop()
+
+    def _stop(self) -> None:
+        """The first request stops the cluster cleanly, the second one kills all processes."""
+        self._requests += 1
+        if self.starting is not None:
+            self.starting.cancel()
+        self._supervisor.spawn(self._end(is_forced=self._requests > 1))
+
+    async def _end(self, *, is_forced: bool) -> None:
+        await self._supervisor.down(STOP_TIMEOUT_MS, is_forced=is_forced)
+        self._commands.ended.set()

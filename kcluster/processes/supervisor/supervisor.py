@@ -1,0 +1,515 @@
+"""The parent of all server processes, which starts, watches, signals, restarts and stops them.
+
+    starter --JSON lines on stdin/stdout--> supervisor <--ZeroMQ-- every other command
+                                             |  zygote --fork--> coordinator, brokers
+                                             |  bus: Announce, Died, Freeze, Stop
+                                             '-- `Spawner`: reports the end of a server within 1 ms
+
+The supervisor is a process of its own. It knows which servers should run, and sends their addresses
+to all of them. Only a parent knows for certain that a process has ended, so the supervisor reports
+each end to the coordinator and to all brokers at once. It decides nothing about partitions.
+
+A supervisor in the foreground stops the cluster when its starter ends, which closes its standard
+input. When the supervisor is killed, all servers are killed: see `zygote.py`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import sys
+import time
+import traceback
+from collections.abc import Callable, Collection, Coroutine, Iterable, Sequence
+from random import Random
+
+import msgspec
+
+from kcluster.basics.model import COORDINATOR, SUPERVISOR, counted
+from kcluster.core import traces
+from kcluster.core.turn import Event, Received, Send
+from kcluster.processes.datadir.journal import Journal
+from kcluster.processes.datadir.workdir import Workdir, process_name
+from kcluster.processes.network.listeners import binds
+from kcluster.processes.servers.server import ServerArguments
+from kcluster.processes.servers.zygote import ENTRIES
+from kcluster.processes.supervisor.compactors import EXIT_NOT_STARTED, Compactors
+from kcluster.processes.supervisor.event_texts import EventRecorder, Fields
+from kcluster.processes.supervisor.faults import Faults
+from kcluster.processes.supervisor.metadata_requests import MetadataRequests
+from kcluster.processes.supervisor.registry_process import RegistryProcess
+from kcluster.processes.supervisor.server_process import ServerProcess
+from kcluster.processes.supervisor.spawner import Spawner
+from kcluster.processes.supervisor.waiting import Waiting, now_ms, wall_ms
+from kcluster.wire.bus.clock_moves import ClockMoved
+from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
+from kcluster.wire.bus.faults import FaultsSet, FaultStruck
+from kcluster.wire.bus.monitoring import Image
+from kcluster.wire.bus.sealing import Sealed
+from kcluster.wire.bus.servers import (
+    Announce,
+    Bound,
+    CompactionEnded,
+    Died,
+    Failed,
+    Freeze,
+    Message,
+    ProcessState,
+    Ready,
+    Recovering,
+    StartCompaction,
+    Stop,
+    Traced,
+)
+from kcluster.world import platform
+from kcluster.world.bus import Bus
+from kcluster.world.turn_driver import EXIT_BUG
+
+REASON_MS = 200
+"""How long the end of a process waits for the message that says why."""
+
+LED_TIMEOUT_MS = 2_000
+"""How long `up` waits until each partition has a leader. Some may have no replica that can lead."""
+
+
+class StartFailed(Exception):
+    """A process has ended or was not ready in time, although a caller waits for it."""
+
+    def __init__(self, process: ServerProcess, reason: str) -> None:
+        super().__init__(reason)
+        self.process = process
+        self.reason = reason
+
+
+class Supervisor:
+    """Runs the processes of one cluster. All methods must be called on its event loop."""
+
+    def __init__(self, workdir: Workdir, spawner: Spawner, loop: asyncio.AbstractEventLoop) -> None:
+        self.workdir = workdir
+        self.phase = "starting"
+        """starting, up or stopping."""
+        self.processes = {
+            id: ServerProcess(id)
+            for id in (COORDINATOR, *(broker.id for broker in workdir.cluster.brokers))
+        }
+        self.started_ms = wall_ms()
+        self.on_ready: Callable[[ServerProcess], None] = lambda process: None
+        self.on_recovery: Callable[[ServerProcess], None] = lambda process: None
+        self._spawner = spawner
+        self._loop = loop
+        self.compactors = Compactors(
+            spawner,
+            loop,
+            self._begin_compaction,
+            self._compaction_ended,
+            at_once=max(1, platform.processors() // 2),
+        )
+        self._restarts: dict[int, asyncio.TimerHandle] = {}
+        self._power_losses: dict[int, asyncio.Task[None]] = {}
+        self._resumes: dict[int, asyncio.TimerHandle] = {}
+        self.waiting = Waiting(loop)
+        self.metadata = MetadataRequests(lambda asked: self.send([COORDINATOR], asked), loop)
+        self.journal = Journal(workdir.directory / "logs", workdir.cluster.first_id)
+        self.on_events: Callable[[Sequence[ClusterEvent]], None] = lambda events: None
+        self.recorder = EventRecorder(self.journal.next_seq, self._keep)
+        self.faults = Faults(
+            self.processes,
+            self.waiting,
+            self.send,
+            lambda event, text, fields: self.record_event("chaos", event, text, fields=fields),
+            loop,
+        )
+        self._tasks: set[asyncio.Task[None]] = set()
+        self.incarnation = workdir.next_incarnation()
+        self.bus = Bus(
+            SUPERVISOR, self.incarnation, workdir.endpoint(SUPERVISOR, self.incarnation), loop
+        )
+        self.bus.start(self._received)
+        self.registry: RegistryProcess | None = None
+        if workdir.cluster.registry_port:
+            self.registry = RegistryProcess(self, spawner)
+
+    # --- the whole cluster ----------------------------------------------------------------
+
+    async def up(self, timeout_ms: int, ended: Collection[int] = ()) -> None:
+        """Start all processes except `ended`. Returns when clients can write. Raises
+        StartFailed."""
+        deadline = now_ms() + timeout_ms
+        started = [process for id, process in self.processes.items() if id not in ended]
+        # Without the shield, a cancelled start could leave a process whose pid is not recorded.
+        await asyncio.shield(asyncio.gather(*map(self.launch, started)))
+        if self.registry is not None:
+            self.registry.start()
+            started.append(self.registry.process)
+        await asyncio.gather(*(self.ready(process, deadline, timeout_ms) for process in started))
+        await self.metadata.until_all_led(now_ms() + LED_TIMEOUT_MS)
+        self.phase = "up"
+
+    async def down(self, timeout_ms: int, *, is_forced: bool = False) -> None:
+        """Stop the cluster. First elections and changes of ISRs are stopped (REP-8), then the
+        brokers end, then the coordinator. Processes that have not ended in time are killed."""
+        if self.phase == "stopping" and not is_forced:
+            await self.wait_ended(self.processes)
+            return
+        self.phase = "stopping"
+        self.faults.end_all("FaultEnded", "ended, because the cluster is being stopped")
+        for handle in (*self._restarts.values(), *self._resumes.values()):
+            handle.cancel()
+        self._restarts.clear()
+        for process in self.processes.values():
+            process.commanded_end = process.commanded_end or "stopped"
+        if self.registry is not None:
+            await self.registry.kill()
+        if is_forced:
+            self._kill_all()
+        else:
+            for process in self.processes.values():
+                if process.state == "paused":
+                    self.resume(process)
+            self.send(self.processes, Freeze())
+            deadline = now_ms() + timeout_ms
+            brokers = [id for id in self.processes if id != COORDINATOR]
+            for group in (brokers, [COORDINATOR]):
+                for id in group:
+                    self.stop(self.processes[id], controlled=False)
+                await self.wait_ended(group, deadline)
+            self._kill_all()
+        await self.wait_ended(self.processes)
+        await self.compactors.wait_ended(self.processes)
+
+    def _kill_all(self) -> None:
+        for process in self.processes.values():
+            self.signal(process, signal.SIGKILL)
+
+    def close(self) -> None:
+        self.bus.close()
+        self._spawner.close()
+        self.journal.close()
+
+    # --- one process ----------------------------------------------------------------------
+
+    async def launch(self, process: ServerProcess) -> None:
+        self.cancel_restart(process.id)
+        self.workdir.restore_sockets()
+        incarnation = self.workdir.next_incarnation()
+        process.launched(incarnation, now_ms(), wall_ms())
+        # The broker recovers its logs, so no compactor may still work in its directory.
+        await self.compactors.wait_ended([process.id])
+        await self.power_is_lost(process.id)
+        arguments = self.arguments(process)
+        entry = ENTRIES["coordinator" if process.id == COORDINATOR else "broker"]
+        process.fork_is_risky = self._spawner.fork_is_risky
+        try:
+            process.pid = await self._spawner.spawn(
+                entry, arguments, lambda status: self._process_ended(process, incarnation, status)
+            )
+        except OSError as error:
+            process.failure = f"no process can be created: {error.strerror}"
+            self._process_ended(process, incarnation, EXIT_NOT_STARTED << 8)
+            return
+        self.record_event("process", "Started", f"started, pid {process.pid}", process)
+        if self.phase == "stopping" or process.commanded_end:
+            # A command to stop came while the process was being forked, and could not signal it.
+            process.commanded_end = process.commanded_end or "stopped"
+            self.signal(process, signal.SIGKILL)
+        elif process.endpoint:
+            # The process has already sent `Bound`, before the zygote reported its pid.
+            self.announce()
+            if process.was_ready:
+                self._record_ready(process)
+
+    def _record_ready(self, process: ServerProcess) -> None:
+        """The process has reported that it is ready, and its pid is known."""
+        self.record_event("process", "Ready", "ready", process)
+        self.on_ready(process)
+        self.waiting.changed(process.id)
+
+    def arguments(self, process: ServerProcess, endpoint: str = "") -> ServerArguments:
+        """The arguments for the current incarnation. `endpoint` replaces its address on the bus."""
+        cluster = self.workdir.cluster
+        broker = next((broker for broker in cluster.brokers if broker.id == process.id), None)
+        return ServerArguments(
+            id=process.id,
+            incarnation=process.incarnation,
+            data_dir=str(self.workdir.data_dir(process.id)),
+            log_path=str(self.workdir.log_path(process.id)),
+            endpoint=endpoint or self.workdir.endpoint(process.id, process.incarnation),
+            supervisor=ProcessState(
+                SUPERVISOR, self.incarnation, self.bus.endpoint, os.getpid(), "running"
+            ),
+            binds=binds(cluster, broker.port) if broker is not None else [],
+            port=broker.port if broker is not None else 0,
+            rack=broker.rack if broker is not None else "",
+            advertise=cluster.local_host if broker is not None else "",
+            options=cluster.options,
+            expected_brokers=[broker.id for broker in cluster.brokers],
+            cluster_id=cluster.cluster_id,
+            security=cluster.security,
+            security_dir=str(self.workdir.security_dir),
+        )
+
+    def _begin_compaction(self, id: int) -> None:
+        self.spawn(self.compactors.fork(id, self.arguments(self.processes[id])))
+
+    def _compaction_ended(self, id: int, incarnation: int, number: int, status: int) -> None:
+        process = self.processes.get(id)
+        if process is not None and process.has_process and process.incarnation == incarnation:
+            self.send([id], CompactionEnded(number, status))
+
+    def _process_ended(self, process: ServerProcess, incarnation: int, status: int) -> None:
+        """A process has ended. The other processes are told before anything else."""
+        process.ended_ns = time.monotonic_ns()
+        self._cancel_resume(process.id)
+        others = [other for other in self.processes.values() if other is not process]
+        delay_ms = process.process_ended(status, self.workdir.cluster.restart, now_ms(), wall_ms())
+        if self.phase != "stopping":
+            self.send((other.id for other in others), Died(process.id, incarnation))
+        self.announce()
+        self.compactors.kill(process.id)
+        self.workdir.remove_inbox(process.id, incarnation)
+        reason = f" ({process.failure})" if process.failure else ""
+        self.log(f"{process_name(process.id)} ended: {process.last_end}{reason}")
+        text = f"ended: {process.last_end}{reason}"
+        how: Fields = {"how": process.last_end, "reason": process.failure}
+        how["is_commanded"] = bool(process.commanded_end)
+        self.record_event("process", "Died", text, process, process.ended_ns, how)
+        if process.state == "starting":
+            self.log("a fork may cause that; from now on, each server is a new interpreter")
+            self._spawner.may_fork = False
+            self.spawn(self.launch(process))
+        elif delay_ms is not None and self.phase == "up":
+            self.restart_later(process.id, delay_ms)
+        self.waiting.changed(process.id)
+
+    def restart_later(self, id: int, delay_ms: int) -> None:
+        self.cancel_restart(id)
+        self._restarts[id] = self._loop.call_later(
+            delay_ms / 1000, lambda: self.spawn(self._start_again(id))
+        )
+
+    async def _start_again(self, id: int) -> None:
+        self._restarts.pop(id, None)
+        process = self.processes[id]
+        if not process.is_active and self.phase == "up":
+            await self.launch(process)
+
+    def cancel_restart(self, id: int) -> None:
+        if handle := self._restarts.pop(id, None):
+            handle.cancel()
+
+    def _cancel_resume(self, id: int) -> None:
+        if handle := self._resumes.pop(id, None):
+            handle.cancel()
+
+    async def ready(self, process: ServerProcess, deadline: int, patience_ms: int) -> None:
+        """Wait until the process is ready. Raises StartFailed when it ends instead, or is not ready
+        by `deadline`. While it recovers its logs it may take longer, as long as it makes progress
+        at least every `patience_ms`."""
+        start = process.starts
+        while not (process.starts == start and process.was_ready):
+            if process.starts != start or process.state in ("failed", "killed", "stopped"):
+                raise StartFailed(process, await self._reason(process))
+            if process.recovered is not None:
+                deadline = max(deadline, process.moved_ms + patience_ms)
+            if not await self.waiting.wait([process.id], deadline) and deadline <= now_ms():
+                raise StartFailed(process, process.stalled(patience_ms))
+
+    async def _reason(self, process: ServerProcess) -> str:
+        """Why a process has ended. Its own message about that may arrive after the kernel has
+        reported the end."""
+        await self.waiting.wait_for_all(
+            [process], lambda p: p.state != "failed" or bool(p.failure), now_ms() + REASON_MS
+        )
+        return process.failure or process.last_end
+
+    async def wait_ended(self, ids: Iterable[int], deadline: int | None = None) -> bool:
+        """Wait until none of these processes runs. False when the deadline came first."""
+        processes = [self.processes[id] for id in ids if id in self.processes]
+        return not await self.waiting.wait_for_all(processes, lambda p: not p.is_active, deadline)
+
+    def signal(self, process: ServerProcess, number: int) -> None:
+        """Send a signal, if the process runs. No other program gets its pid before it is reaped. A
+        guard does that a moment before this process hears of it, but systems do not give a pid
+        again so soon."""
+        if process.has_process:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(process.pid, number)
+
+    def lose_power(self, process: ServerProcess) -> None:
+        """Damage the files of a process as a power failure may, as soon as it has ended. It does
+        not start again before that. The caller kills it."""
+        self._power_losses[process.id] = self._loop.create_task(self._lose_power(process))
+
+    async def _lose_power(self, process: ServerProcess) -> None:
+        from kcluster.processes.supervisor.power_failure import lose_power  # noqa: PLC0415 - rarely needed
+
+        await self.waiting.wait_for_all([process], lambda p: not p.has_process)
+        await self.compactors.wait_ended([process.id])
+        try:
+            lost = await asyncio.to_thread(lose_power, self.workdir.data_dir(process.id), Random())
+            text = f"lost power, and with it unsynced data of {counted(len(lost), 'file')}"
+        except OSError as error:
+            text = f"lost power, but its data could not be changed: {error}"
+        self.record_event("chaos", "PowerLost", text, process)
+
+    async def power_is_lost(self, id: int) -> None:
+        """Return when the files of the process are as `lose_power` has to leave them."""
+        if task := self._power_losses.get(id):
+            await task
+
+    def stop(self, process: ServerProcess, *, controlled: bool) -> None:
+        """Request the process to end: by message, or by signal when its inbox is not bound yet."""
+        if process.endpoint:
+            self.send([process.id], Stop(controlled))
+        else:
+            self.signal(process, signal.SIGTERM)
+
+    def mark_stopped(self, process: ServerProcess) -> None:
+        """Record that a process which has failed or was killed is not to be restarted."""
+        if process.state in ("failed", "killed"):
+            process.enter("stopped", wall_ms())
+
+    def remove(self, id: int) -> None:
+        """Remove a broker, which must not run, from the cluster."""
+        self.cancel_restart(id)
+        process = self.processes.pop(id)
+        assert not process.has_process, "a broker is stopped before it is removed"
+        self.workdir.remove_broker(id)
+        self.record_event("process", "Removed", "removed from the cluster", process)
+        self.announce()
+
+    def pause(self, process: ServerProcess, for_ms: int | None) -> None:
+        self._cancel_resume(process.id)
+        self.signal(process, signal.SIGSTOP)
+        process.enter("paused", wall_ms())
+        until = f" for {for_ms} ms" if for_ms is not None else ""
+        self.record_event(
+            "chaos", "Paused", f"SIGSTOP sent{until}", process, fields={"for_ms": for_ms or 0}
+        )
+        self.announce()
+        if for_ms is not None:
+            self._resumes[process.id] = self._loop.call_later(
+                for_ms / 1000, lambda: self.resume(process)
+            )
+
+    def resume(self, process: ServerProcess) -> None:
+        self._cancel_resume(process.id)
+        self.signal(process, signal.SIGCONT)
+        if process.state == "paused":
+            self.record_event("chaos", "Resumed", "SIGCONT sent", process)
+            process.enter("running" if process.was_ready else "starting", wall_ms())
+            self.announce()
+            self.waiting.changed(process.id)
+
+    # --- the bus --------------------------------------------------------------------------
+
+    def _received(self, event: Event) -> None:
+        if not isinstance(event, Received):
+            return
+        process = self.processes.get(event.source)
+        match event.message:
+            case Image(request):
+                self.metadata.receive_image(request, event.payload)
+            case Bound(_, incarnation, endpoint) if process and process.incarnation == incarnation:
+                if process.state == "starting":
+                    process.endpoint = endpoint
+                    self.announce()
+            case Ready(_, incarnation) if process and process.incarnation == incarnation:
+                process.was_ready, process.recovered = True, None
+                if process.state == "starting":
+                    process.enter("running", wall_ms())
+                    self.announce()
+                if process.has_process:
+                    self._record_ready(process)
+            case StartCompaction(id, incarnation, number) if (
+                process and process.has_process and process.incarnation == incarnation
+            ):
+                if self.phase != "stopping":
+                    self.compactors.request(id, incarnation, number)
+            case Traced(at_ms, at_ns) if process:
+                with contextlib.suppress(msgspec.DecodeError):
+                    found = traces.decode(event.payload[0])
+                    self.recorder.add_traces(process.id, event.source_epoch, at_ms, at_ns, found)
+            case Recovering(_, incarnation, done, total) if (
+                process and process.incarnation == incarnation
+            ):
+                process.recovered, process.moved_ms = (done, total), now_ms()
+                self.on_recovery(process)
+                self.waiting.changed(process.id)
+            case Sealed(number) if process:
+                process.sealed = number
+                self.waiting.changed(process.id)
+            case FaultsSet(revision) if process and process.incarnation == event.source_epoch:
+                process.faults_set = revision
+                self.waiting.changed(process.id)
+            case FaultStruck(number):
+                self.faults.struck(number)
+            case ClockMoved(number, ahead_ms) if process:
+                process.clock_moved, process.ahead_ms = number, ahead_ms
+                self.waiting.changed(process.id)
+            case Failed(_, incarnation, reason) if process and process.incarnation == incarnation:
+                process.failure = reason
+                self.waiting.changed(process.id)
+
+    def send(self, ids: Iterable[int], message: Message) -> None:
+        self.bus.send([Send(id, message) for id in ids if self.processes[id].endpoint])
+
+    def announce(self) -> None:
+        states = [process.as_state() for process in self.processes.values()]
+        self.bus.peers_changed(states)
+        self.faults.send()
+        self.send(self.processes, Announce(states))
+
+    def record_event(
+        self,
+        type: str,
+        event: str,
+        text: str,
+        process: ServerProcess | None = None,
+        at_ns: int = 0,
+        fields: Fields | None = None,
+    ) -> None:
+        """Record something that the supervisor did to a process, or learned about it. Without
+        `process`, it is about the cluster. `at_ns` is the time by CLOCK_MONOTONIC; 0 stands for
+        now."""
+        now_ns = time.monotonic_ns()
+        at_ns = at_ns or now_ns
+        self.recorder.add_action(
+            type,
+            event,
+            text,
+            broker=NO_BROKER if process is None else process.id,
+            incarnation=self.incarnation if process is None else process.incarnation,
+            at_ms=wall_ms() - (now_ns - at_ns) // 1_000_000,
+            monotonic_ns=at_ns,
+            fields=fields,
+        )
+
+    def _keep(self, events: Sequence[ClusterEvent]) -> None:
+        self.journal.append(events)
+        for event in events:
+            if event.event == "LogOffline":
+                process = self.processes.get(event.process)
+                if process is not None and process.incarnation == event.incarnation:
+                    process.has_stopped_logs = True
+        self.on_events(events)
+
+    def log(self, text: str) -> None:
+        with contextlib.suppress(OSError):  # a full disk must not stop the supervisor
+            print(f"{wall_ms()} {text}", file=sys.stderr, flush=True)  # noqa: T201 - its log
+
+    def spawn(self, work: Coroutine[object, object, None]) -> None:
+        task = self._loop.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._ended)
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        """Nothing awaits these tasks, so an exception in one is printed here and ends the
+        supervisor."""
+        self._tasks.discard(task)
+        if not task.cancelled() and (error := task.exception()) is not None:
+            traceback.print_exception(error, file=sys.stderr)
+            sys.stderr.flush()
+            os._exit(EXIT_BUG)

@@ -1,0 +1,62 @@
+"""Lets tasks of the supervisor wait for the next change of a process; also has its clocks."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable, Collection, Iterable
+
+from kcluster.processes.supervisor.server_process import ServerProcess
+
+
+class Waiting:
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        self._waiters: dict[int, list[asyncio.Future[None]]] = {}
+        """By id of a process: futures that its next change completes."""
+
+    async def wait(self, ids: Iterable[int], deadline: int | None) -> bool:
+        """Wait until one of these processes changes. False when the deadline comes first."""
+        changed: asyncio.Future[None] = self._loop.create_future()
+        lists = [self._waiters.setdefault(id, []) for id in ids]
+        for waiters in lists:
+            waiters.append(changed)
+        try:
+            timeout = None if deadline is None else max(0, deadline - now_ms()) / 1000
+            await asyncio.wait_for(changed, timeout)
+            return True
+        except TimeoutError:
+            return False
+        finally:
+            for waiters in lists:
+                with contextlib.suppress(ValueError):
+                    waiters.remove(changed)
+
+    async def wait_for_all(
+        self,
+        processes: Collection[ServerProcess],
+        is_done: Callable[[ServerProcess], bool],
+        deadline: int | None = None,
+    ) -> list[int]:
+        """Wait until `is_done` holds for all processes. Returns the ids of those for which it did
+        not hold when the deadline came."""
+        while pending := [process.id for process in processes if not is_done(process)]:
+            if not await self.wait(pending, deadline):
+                break
+        return pending
+
+    def changed(self, id: int) -> None:
+        """Wake up all that wait for a change of this process."""
+        for waiter in self._waiters.get(id, []):
+            if not waiter.done():
+                waiter.set_result(None)
+
+
+def now_ms() -> int:
+    """The monotonic time in ms."""
+    return time.monotonic_ns() // 1_000_000
+
+
+def wall_ms() -> int:
+    return time.time_ns() // 1_000_000

@@ -1,0 +1,340 @@
+"""Passes the requests and responses of share groups, and their committed states, to the checks.
+
+It also checks SHR-10. A broker reacts to each *cause* at once, such as new records or the end of a
+lock. So a fetch that gets records or an error only after its whole waiting time, and not directly
+after a cause, was not woken. The share coordinator's response is a cause, unless the broker has
+asked only because the waiting time of a fetch was over.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple
+
+from kcluster.basics.model import COORDINATOR, NO_LEADER, SHARE_STATE_TOPIC, TopicId, TopicPartition
+from kcluster.check.deletions import NEVER
+from kcluster.check.seen import require
+from kcluster.check.share_deliveries import TIMER_MS, Deliveries, Session
+from kcluster.check.share_states import RULES, ShareState, Terms
+from kcluster.client_core.exchange import broker_of_connection
+from kcluster.core.broker import leadership
+from kcluster.core.broker.bus_requests import RESPONSE_MS
+from kcluster.core.broker.shares.state_topic import LONGEST_PAUSE_MS
+from kcluster.core.turn import Disconnected, Event, Received, Request, StoodStill
+from kcluster.errors import ErrorCode
+from kcluster.sim.checks.watch import Watch, batches_seen
+from kcluster.sim.clients.raw import Call, SimClient, decode_response, request_of
+from kcluster.sim.process import Asked, Process
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus.share_commands import ShareKey, decode_results
+from kcluster.wire.messages.share_acknowledge import AcknowledgeType, ShareAcknowledgeRequest
+from kcluster.wire.messages.share_fetch import ShareFetchRequest
+from kcluster.wire.records import share_state_records as stored
+
+FAILURE_MS: Final = LONGEST_PAUSE_MS + TIMER_MS
+"""How long a broker may hold back the result of a failed command."""
+
+STATE_PARTITIONS: Final = 2
+
+_FENCES: Final[dict[int, str]] = {
+    ErrorCode.FENCED_LEADER_EPOCH: "share leader fenced",
+    ErrorCode.FENCED_STATE_EPOCH: "share state outdated",
+    ErrorCode.INVALID_UPDATE_VERSION: "late share state refused",
+}
+
+
+@dataclass(slots=True)
+class _Broker:
+    """One incarnation of a broker."""
+
+    sessions: dict[str, Session] = field(default_factory=dict)
+    """The share sessions, by member id."""
+    causes: set[int] = field(default_factory=set)
+    """The times at which a waiting fetch may have got something to return."""
+    stamp: object = None
+    paused_us: int = 0
+    has_stood_still: bool = False
+    commands: list[int] = field(default_factory=list)
+    """The correlation ids of the present turn's requests to share coordinators."""
+    uncaused: set[int] = field(default_factory=set)
+    """The correlation ids of all requests that were sent only because a fetch had waited for its
+    whole time."""
+    failing_until_ms: dict[int | None, int] = field(default_factory=dict)
+    """Until when each open request may end with a failure; under None, any other one."""
+
+    def has_cause(self, now_ms: int) -> bool:
+        """Whether a cause may have come up at this time."""
+        if self.has_stood_still or now_ms <= max(self.failing_until_ms.values(), default=-1):
+            return True
+        return not self.causes.isdisjoint(range(now_ms - TIMER_MS, now_ms + 1))
+
+
+class _Sent(NamedTuple):
+    request: ShareFetchRequest | ShareAcknowledgeRequest
+    version: int
+    process: Process
+    session: Session
+    moment: int
+    at_ms: int
+
+
+class ShareClient(SimClient):
+    """A client whose requests `ShareWatch` sees, with all responses that a broker sends to them."""
+
+    watch: ShareWatch
+
+    def call(self, call: Call, done: Any) -> None:
+        super().call(call, done)
+        if call.broker in self._connections:
+            self.watch.sending(call, (self._connections[call.broker], self._correlation))
+
+    def sees_leaving(self, connection: int, frame: bytes) -> None:
+        self.watch.check_response(request_of(connection, frame), frame)
+
+
+class ShareWatch:
+    def __init__(
+        self, watch: Watch, terms: dict[str, Terms], topics: Sequence[str], reached: Counter[str]
+    ) -> None:
+        """`terms` are by group. `reached` counts the rare states of `rare`."""
+        self._watch = watch
+        self._cluster = cluster = watch.cluster
+        self._terms = terms
+        self._topics = topics
+        self.reached = reached
+        self.moments = itertools.count(1)
+        self.deleting: set[tuple[str, str | None]] = set()
+        """The (group, topic) whose offsets somebody has asked to delete; None for all topics."""
+        self._partitions: dict[ShareKey, Deliveries] = {}
+        self._brokers: defaultdict[int, _Broker] = defaultdict(_Broker)
+        """By incarnation."""
+        self._sent: dict[Asked, _Sent] = {}
+        self._connections: dict[int, _Broker] = {}
+        """The broker of each connection that has had a request of a share session."""
+        self._batches_read: Counter[int] = Counter()
+        """By partition of the state topic."""
+        cluster.watchers.append(self._turned)
+        cluster.network.sent_hooks.append(self._message_sent)
+
+    def deliveries(self, key: ShareKey) -> Deliveries:
+        if key not in self._partitions:
+            log = self._watch.ledger.partitions[key.topic_id, key.partition]
+            state = ShareState(key, self._terms[key.group], log, self._watch.deletions)
+            self._partitions[key] = Deliveries(state)
+        return self._partitions[key]
+
+    def state(self, group: str, tp: TopicPartition) -> ShareState:
+        """The state of a partition of the newest topic of that name."""
+        return self.deliveries(
+            ShareKey(group, TopicId(self._watch.topic_id(tp)), tp.partition)
+        ).state
+
+    def states(self) -> list[ShareState]:
+        return [each.state for each in self._partitions.values()]
+
+    def is_deleted(self, state: ShareState) -> bool:
+        """Whether the controller has deleted the topic of a state."""
+        return self._watch.is_deleted(state.key.topic_id)
+
+    # --- turns ----------------------------------------------------------------------------
+
+    def _turned(self, process: Process, events: list[Event]) -> None:
+        if process.id == COORDINATOR:
+            return
+        self._read_states()
+        broker, now_ms = self._brokers[process.incarnation], self._cluster.now_ms
+        stamp = self._stamp_of(process)
+        is_cause, broker.stamp = stamp != broker.stamp, stamp
+        may_fail = self._lacks_coordinator(process) or process.paused_us != broker.paused_us
+        broker.paused_us = process.paused_us
+        for event in events:
+            if isinstance(event, Request | Disconnected):
+                is_cause |= event.connection in self._connections
+            if isinstance(event, Disconnected):
+                for session in broker.sessions.values():
+                    session.disconnected(event.connection, next(self.moments), now_ms)
+            elif isinstance(event, StoodStill):
+                # The broker postpones the ends of its locks, to a time that is not known here.
+                broker.has_stood_still = True
+                for session in broker.sessions.values():
+                    for lock in session.locks:
+                        lock.latest_ms = NEVER
+            elif isinstance(event, Received) and isinstance(event.message, bus.ShareResponse):
+                is_cause |= event.message.correlation not in broker.uncaused
+                errors = [each.error for each in decode_results(event.payload[0])]
+                self.reached.update(_FENCES[error] for error in errors if error in _FENCES)
+                until_ms = broker.failing_until_ms.pop(event.message.correlation, 0)
+                may_fail |= any(errors) or now_ms + FAILURE_MS >= until_ms
+        if may_fail:
+            broker.failing_until_ms[None] = now_ms + FAILURE_MS
+        if is_cause:
+            broker.causes.add(now_ms)
+        elif broker.commands and not broker.has_cause(now_ms) and self._is_timeout(process):
+            broker.uncaused.update(broker.commands)
+        broker.failing_until_ms |= dict.fromkeys(broker.commands, now_ms + RESPONSE_MS + FAILURE_MS)
+        broker.commands.clear()
+
+    def _lacks_coordinator(self, process: Process) -> bool:
+        """Whether the broker knows no leader of a partition of the state topic."""
+        core: Any = process.core
+        return any(
+            leadership.current(core.state, core.peers, SHARE_STATE_TOPIC, index)[0] == NO_LEADER
+            for index in range(STATE_PARTITIONS)
+        )
+
+    def _is_timeout(self, process: Process) -> bool:
+        """Whether the waiting time of a fetch at this broker has just ended."""
+        return any(
+            0 <= self._cluster.now_ms - each.at_ms - each.request.max_wait_ms <= 1
+            for each in self._sent.values()
+            if each.process is process and isinstance(each.request, ShareFetchRequest)
+        )
+
+    def _stamp_of(self, process: Process) -> object:
+        """A value that changes when the broker's partitions or its view of the cluster change."""
+        core: Any = process.core
+        logs = [
+            (tp, replica.leader, replica.log.high_watermark, replica.log.log_start_offset)
+            for tp, replica in core.replicas.items()
+            if tp.topic in self._topics and replica.leader is not None
+        ]
+        return logs, core.state.may_serve, core.image.next_offset
+
+    def _message_sent(self, source: int, target: int, message: bus.Message) -> None:
+        if isinstance(message, bus.ShareRequest):
+            broker = self._brokers[self._cluster.processes[source].incarnation]
+            broker.commands.append(message.correlation)
+
+    def _read_states(self) -> None:
+        for index in range(STATE_PARTITIONS):
+            tp = TopicPartition(SHARE_STATE_TOPIC, index)
+            if self._watch.state(tp) is None:
+                return
+            log = self._watch.ledger.partition(self._watch.topic_id(tp), tp)
+            for batch in log.committed[self._batches_read[index] :]:
+                self._batches_read[index] += 1
+                require(bool(batch.records), "SHR-12", RULES["SHR-12"], f"{tp} is not compacted")
+                for record in batch.records:
+                    self._committed(record.key or b"", record.value)
+
+    def _committed(self, encoded_key: bytes, value: bytes | None) -> None:
+        named = stored.decode_key(encoded_key)
+        assert named is not None
+        key = ShareKey(named.group_id, named.topic_id, named.partition)
+        state = self.deliveries(key).state
+        if self.deleting & {(key.group, None), (key.group, state.log.tp.topic)}:
+            state.may_be_deleted = True
+        if value is None and self.is_deleted(state):
+            state.may_be_deleted = True
+            self.reached["share state of a deleted topic"] += 1
+        snapshot = None if value is None else stored.decode_value(value)
+        self._cluster.note(f"committed {key.group} {state.log.tp}: {snapshot}")
+        if not state.lives:
+            partitions = self._watch.ledger.partitions
+            state.topic_size = sum(topic_id == key.topic_id for topic_id, _ in partitions)
+            first = self.deliveries(key._replace(partition=0)).state
+            state.is_added = 0 < first.topic_size <= key.partition and not first.resets
+        state.committed(snapshot, next(self.moments))
+
+    # --- requests and responses -----------------------------------------------------------
+
+    def sending(self, call: Call, which: Asked) -> None:
+        request, connection = call.request, which[0]
+        if not isinstance(request, ShareFetchRequest | ShareAcknowledgeRequest):
+            return
+        process = self._cluster.processes[broker_of_connection(call.broker)]
+        broker = self._connections.setdefault(connection, self._brokers[process.incarnation])
+        member, now_ms = request.member_id or "", self._cluster.now_ms
+        session = broker.sessions.setdefault(member, Session(member))
+        moment = next(self.moments)
+        self._sent[which] = _Sent(request, call.version, process, session, moment, now_ms)
+        if request.share_session_epoch == 0:
+            session.connections[connection] = NEVER
+        elif request.share_session_epoch < 0:
+            session.end(moment, now_ms, is_certain=False)
+        for key, offsets, kind in _acknowledgements(request):
+            self._cluster.note(f"{member} to {process.id}: {kind.name} {key.partition} {offsets}")
+            self.deliveries(key).acknowledging(session, offsets, kind)
+
+    def check_response(self, which: Asked, frame: bytes) -> None:
+        """Check a response of the process whose turn has just ended."""
+        sent, now_ms = self._sent.pop(which, None), self._cluster.now_ms
+        broker = self._connections.get(which[0])
+        if broker is None:
+            return
+        if sent is not None:
+            self._check(broker, which[0], sent, decode_response(sent.request, sent.version, frame))
+        # The next response on this connection may have waited for this one.
+        if any(connection == which[0] for connection, _ in self._sent):
+            broker.causes.add(now_ms)
+
+    def _check(self, broker: _Broker, connection: int, sent: _Sent, response: Any) -> None:
+        request, session, now_ms = sent.request, sent.session, self._cluster.now_ms
+        if response.error_code:
+            if response.error_code == ErrorCode.SHARE_SESSION_NOT_FOUND:
+                session.was_not_found()
+            return
+        if request.share_session_epoch == 0:
+            session.open(connection, sent.moment, next(self.moments))
+        elif request.share_session_epoch < 0:
+            session.end(next(self.moments), now_ms, is_certain=len(session.connections) == 1)
+        responses = {
+            ShareKey(request.group_id or "", topic.topic_id, each.partition_index): each
+            for topic in response.responses
+            for each in topic.partitions
+        }
+        lock_ms = self._terms[request.group_id or ""].lock_ms
+        for key, offsets, kind in _acknowledgements(request):
+            error = getattr(responses[key], "acknowledge_error_code", responses[key].error_code)
+            self.reached["acknowledged too late"] += error == ErrorCode.INVALID_RECORD_STATE
+            if not error:
+                times_ms = sent.at_ms, now_ms
+                self.deliveries(key).acknowledged(session, offsets, kind, sent.moment, times_ms)
+                if kind == AcknowledgeType.RENEW:
+                    self.reached["lock renewed"] += 1
+                    broker.causes.add(now_ms + lock_ms)
+        if not isinstance(request, ShareFetchRequest):
+            return
+        for key, result in responses.items():
+            if result.acquired_records:
+                self._delivered(sent, key, result)
+                broker.causes.add(now_ms + lock_ms)
+            if (result.acquired_records or result.error_code) and request.max_wait_ms:
+                self.deliveries(key).state.require(
+                    now_ms - sent.at_ms < request.max_wait_ms or broker.has_cause(now_ms),
+                    "SHR-10", f"{session.member} has waited since {sent.at_ms} ms",
+                )  # fmt: skip
+
+    def _delivered(self, sent: _Sent, key: ShareKey, response: Any) -> None:
+        deliveries, process = self.deliveries(key), sent.process
+        log = deliveries.state.log
+        epoch = process.replica(log.tp).leader_epoch
+        counts = {
+            offset: each.delivery_count
+            for each in response.acquired_records
+            for offset in range(each.first_offset, each.last_offset + 1)
+        }
+        self._cluster.note(f"{sent.session.member} from {process.id}: {log.tp} {counts}")
+        for batch in batches_seen(memoryview(bytes(response.records)), log.compacted is not None):
+            self._watch.ledger.consumed(log.tp, [batch], key.topic_id, None)
+        deliveries.delivered(
+            sent.session, counts, epoch, sent.moment, next(self.moments), self._cluster.now_ms
+        )
+        self.reached["delivery by a replaced leader"] += epoch < log.epoch
+        self.reached["last permitted delivery"] += (
+            max(counts.values()) == deliveries.state.terms.delivery_limit
+        )
+
+
+def _acknowledgements(
+    request: ShareFetchRequest | ShareAcknowledgeRequest,
+) -> Iterator[tuple[ShareKey, range, AcknowledgeType]]:
+    for topic in request.topics:
+        for partition in topic.partitions:
+            key = ShareKey(request.group_id or "", topic.topic_id, partition.partition_index)
+            for batch in partition.acknowledgement_batches:
+                [kind] = batch.acknowledge_types
+                yield key, range(batch.first_offset, batch.last_offset + 1), AcknowledgeType(kind)

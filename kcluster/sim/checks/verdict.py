@@ -1,0 +1,158 @@
+"""The checks after all faults have ended: whether the cluster has recovered, and which records each
+replica has."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from kcluster.basics.model import COORDINATOR, NO_LEADER, TopicPartition
+from kcluster.check.history import History
+from kcluster.errors import CorruptLogError
+from kcluster.sim.checks.watch import Watch, record_seen
+from kcluster.sim.clients.consumer import Consumer
+from kcluster.sim.cluster import SimCluster
+from kcluster.wire.records.batches import Record, batches, read_records
+
+
+class Verdict:
+    """Checks the cluster at the end of a simulation."""
+
+    def __init__(self, cluster: SimCluster, watch: Watch, history: History) -> None:
+        self.cluster = cluster
+        self.watch = watch
+        self.history = history
+
+    def _core(self, id: int) -> Any:
+        return self.cluster.processes[id].core
+
+    def missing(
+        self,
+        tp: TopicPartition,
+        consumers: list[Consumer],
+        of_groups: Callable[[TopicPartition, int, int], str] = lambda tp, start, end: "",
+    ) -> str:
+        """Why a partition has not recovered yet; empty when it has.
+
+        It has when all replicas are in sync and equal, and `consumers` have read all records.
+        `of_groups` says whether groups have committed its end."""
+        controller = self._core(COORDINATOR)
+        if controller is None:
+            return "no coordinator"
+        state = controller.image.partition(tp)
+        if state is None:
+            return f"no {tp}"
+        is_whole = sorted(state.isr) == sorted(state.replicas)
+        if state.leader == NO_LEADER or not is_whole or state.is_reassigning:
+            return f"{tp}: {state}"
+        ends = set()
+        starts = {}
+        for id in state.replicas:
+            replica = self.cluster.processes[id].replica(tp)
+            if (
+                replica is None
+                or replica.offline
+                or replica.log.failure
+                or replica.topic_id != state.topic_id
+            ):
+                return f"{tp}: no replica on broker {id}"
+            ends.add((replica.log.log_end_offset, replica.log.high_watermark))
+            starts[id] = replica.log.log_start_offset
+        if len(ends) > 1 or len(set(next(iter(ends)))) > 1:
+            return f"{tp}: (log end, high watermark) are {sorted(ends)}"
+        if min(starts.values()) < starts[state.leader]:
+            return f"{tp}: log starts by broker are {starts}, broker {state.leader} leads"
+        [(end, _)] = ends
+        for consumer in consumers:
+            if consumer.tp == tp and consumer.position < end:
+                return f"{consumer.client.name} is at {consumer.position} of {end}"
+        return of_groups(tp, max(starts.values()), end)
+
+    def moving(self) -> str:
+        """A description of a reassignment that is not complete; empty when there is none."""
+        for topic in self._core(COORDINATOR).image.topics.values():
+            for state in topic.partitions.values():
+                if state.is_reassigning:
+                    return f"{topic.name} is being reassigned: {state}"
+        return ""
+
+    def _damaged(self) -> dict[int, Any]:
+        """The running brokers whose files were damaged, by id."""
+        processes = self.cluster.processes.values()
+        return {each.id: each.core for each in processes if each.was_damaged and each.core}
+
+    def read_damaged(self) -> bool:
+        """Read all records of brokers with damaged files, as clients might do. Returns whether a
+        broker found damage that it did not know yet."""
+        has_found = False
+        for core in self._damaged().values():
+            for replica in core.replicas.values():
+                try:
+                    scan(replica.log)
+                except CorruptLogError as error:
+                    core.pending_work.damaged(replica, error)
+                    has_found = True
+        return has_found
+
+    def restart_damaged(self) -> None:
+        """Restart brokers with offline replicas, as `kcluster status` recommends. A broker repairs
+        damaged logs when it starts."""
+        for id, core in self._damaged().items():
+            if any(replica.offline for replica in core.replicas.values()):
+                self.cluster.kill(id)
+                self.cluster.start(id)
+
+    def scan(
+        self, labels: Mapping[TopicPartition, TopicPartition], *, keeps_tombstones: bool
+    ) -> None:
+        """Add the records of each replica to the history, except for those of aborted transactions.
+        `labels` has the name of each partition in the history."""
+        controller = self._core(COORDINATOR)
+        for tp, label in labels.items():
+            state = controller.image.partition(tp)
+            self.learn(label, state.topic_id)
+            truth = self.watch.ledger.partition(state.topic_id, tp)
+            hidden = truth.transactions.hidden
+            for id in state.replicas:
+                log = self._core(id).replicas[tp].log
+                records = scan(log)
+                values = [
+                    (r.offset, r.value)
+                    for r in records
+                    if r.value is not None and r.offset not in hidden
+                ]
+                self.history.logs.setdefault(label, {})[id] = values
+                if truth.compacted is not None:
+                    left = [record_seen(record) for record in records]
+                    start = self.watch.deletions.start(state.topic_id, tp.partition)
+                    truth.compacted.check_last(
+                        left, f"{tp} on broker {id}", is_strict=keeps_tombstones, start=start
+                    )
+
+    def learn(self, label: TopicPartition, topic_id: bytes) -> None:
+        """Add to the history which records of a partition may be missing. The topic may have been
+        deleted."""
+        truth = self.watch.ledger.partition(topic_id, label)
+        if truth.compacted is not None:
+            records = truth.compacted.records
+            self.history.compacted[label] = {
+                at: each.key or b""
+                for at, each in records.items()
+                if at not in truth.transactions.hidden
+            }
+        start = self.watch.deletions.start(topic_id, label.partition)
+        if start:
+            self.history.deleted[label] = start
+
+
+def scan(log: Any) -> list[Record]:
+    """All records of a log, from its log start offset on."""
+    out: list[Record] = []
+    offset = log.log_start_offset
+    while offset < log.log_end_offset:
+        data = memoryview(log.read_bytes(offset, 1 << 20, log.log_end_offset)[0])
+        for position, header in batches(data):
+            records = read_records(data[position : position + header.size])
+            out += [record for record in records if record.offset >= log.log_start_offset]
+            offset = header.last_offset + 1
+    return out

@@ -1,0 +1,478 @@
+"""Reads the state machines after every turn, and reports what has changed to the checks.
+
+Only this file and `turn_checks` know where the state machines keep the data for the invariants.
+They never change it. Replicas whose main values are unchanged are skipped, so that the checks stay
+fast.
+"""
+
+from __future__ import annotations
+
+import functools
+import zlib
+from collections.abc import Callable, Container, Iterator
+from dataclasses import replace
+from typing import Any
+
+from kcluster.basics.model import (
+    COORDINATOR,
+    READ_COMMITTED,
+    ZERO_TOPIC_ID,
+    TopicId,
+    TopicPartition,
+)
+from kcluster.check.deletions import ANY_SIZE, Deletions, passed
+from kcluster.check.invariants import Ledger, Read
+from kcluster.check.producers import producers_of
+from kcluster.check.seen import BatchSeen, Position, ProducerSeen, RecordSeen, ReplicaSeen, require
+from kcluster.check.transaction_rules import aborted_of
+from kcluster.core.broker.upkeep import RetentionDue
+from kcluster.core.cluster_clock import ClusterClock
+from kcluster.core.log.segment import LOG
+from kcluster.core.metadata import records as r
+from kcluster.core.metadata.image import ClusterImage
+from kcluster.core.turn import Event, Received, StoodStill
+from kcluster.errors import ErrorCode
+from kcluster.sim.checks.peek import peek, sound_batches
+from kcluster.sim.checks.turns import TurnChecks
+from kcluster.sim.clients.raw import SimClient
+from kcluster.sim.cluster import SimCluster
+from kcluster.sim.process import Asked, Process
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.message import Message
+from kcluster.wire.messages.fetch import FetchRequest
+from kcluster.wire.messages.produce import PartitionProduceResponse, ProduceRequest
+from kcluster.wire.records.batches import Record, batches, read_header, read_records
+from kcluster.wire.records.markers import read_marker
+
+COMPACTIONS_PER_CHECK = 4
+"""A compacted log is compared again after this many compactions. A record that one of them has lost
+is still missing then."""
+
+BATCHES_KEPT = 1024
+"""How many decoded batches are cached. All replicas and consumers have the same bytes."""
+
+UNKNOWN_TOPIC = TopicId(b"\xff" * 16)
+
+
+class Watch:
+    """Reports every change of a simulated cluster to `Ledger`, `TurnChecks` and `Deletions`."""
+
+    def __init__(self, cluster: SimCluster) -> None:
+        self.cluster = cluster
+        self.ledger = Ledger()
+        self._turn_checks = TurnChecks(cluster, self.ledger.elections)
+        self.deletions = Deletions()
+        self.keyed_topics: set[str] = set()
+        """Topics that may be compacted later, so their records are compared one by one from the
+        start."""
+        self.response_hooks: list[Callable[[int, Message, Any], None]] = []
+        """Called with (broker, request, response) for every reply that a broker sends."""
+        self._replicas: dict[tuple[int, TopicPartition], ReplicaSeen] = {}
+        self._stamps: dict[int, dict[Any, object]] = {}
+        """The last `stamp_of` each replica, by process."""
+        self._states: dict[TopicPartition, r.PartitionChanged] = {}
+        self._topic_ids: Container[bytes] = ()
+        self._images: dict[int, int] = {}
+        self._controller = 0
+        self._alive: frozenset[int] = frozenset()
+        """The unfenced brokers after the controller's last turn."""
+        self._at = 0
+        """The process whose turn is being checked."""
+        self._unsure: dict[int, int] = {}
+        """By process, the turn in which it got `StoodStill`, until the controller has responded
+        that it is still a member."""
+        cluster.watchers.append(self._turned)
+        cluster.ended_hooks.append(self._ended)
+
+    def client(self, client: SimClient) -> None:
+        client.leaving = self._leaving
+
+    # --- processes ------------------------------------------------------------------------
+
+    def _turned(self, process: Process, events: list[Event]) -> None:
+        self._at = process.id
+        self._turn_checks.received(process, events)
+        for event in events:
+            if isinstance(event, StoodStill):
+                self._unsure[process.id] = process.turns
+            elif (
+                isinstance(event, Received)
+                and isinstance(event.message, bus.HeartbeatReply)
+                # A reply in the same turn as `StoodStill` belongs to a heartbeat before the gap.
+                and self._unsure.get(process.id, process.turns) < process.turns
+            ):
+                del self._unsure[process.id]
+        if process.id == COORDINATOR:
+            self._check_controller(process, events)
+        else:
+            self._turn_checks.broker(process, process.core, events)
+            self._check_broker(process)
+            if any(isinstance(event, RetentionDue) and not event.rest for event in events):
+                self._check_disk(process, process.core)
+
+    def _ended(self, process: Process, reason: str) -> None:
+        self.ledger.running.pop(process.id, None)
+        self._turn_checks.ended(process)
+        self._unsure.pop(process.id, None)
+        self.deletions.ended(process.id)
+        self._images.pop(process.id, None)
+        for replica in self._stamps.pop(process.id, ()):
+            self._replicas.pop((process.id, replica.tp), None)
+
+    def _check_broker(self, process: Process) -> None:
+        core: Any = process.core
+        self.ledger.running[process.id] = process.incarnation
+        if process.was_damaged:
+            self.ledger.damaged.add(process.id)
+        id = process.id
+        stamps = self._stamps.setdefault(id, {})
+        for tp, replica in core.replicas.items():
+            stamp = stamp_of(replica)
+            if stamps.get(replica) == stamp:
+                continue
+            if replica not in stamps:
+                # A new replica must not be compared with a deleted one of the same name.
+                self._forget_gone(id, core, stamps)
+            stamps[replica] = stamp
+            if replica.state is None and not replica.offline:
+                continue  # The log is open, but the broker has no metadata for it yet.
+            key = id, tp
+            is_keyed = tp.topic in self.keyed_topics
+            is_first = key not in self._replicas
+            seen = replica_seen(process, tp, replica, is_keyed=is_keyed, is_first=is_first)
+            if seen is None:
+                # The log has gone offline in this turn, so its last state was not checked.
+                before = self._replicas.pop(key, None)
+                if before is not None and before.is_leader:
+                    # But followers and clients may have got its new high watermark before that.
+                    last = replace(before, high_watermark=replica.log.high_watermark)
+                    self.ledger.leader_failed(last, reader(replica.log, last))
+                self.ledger.partition(bytes(replica.topic_id), tp).replicas.pop(id, None)
+                if before is not None and replica.offline:
+                    # But a consumer may have got its new log start offset: as in Kafka, consumers
+                    # see a log start offset before it is on disk.
+                    start = replica.log.log_start_offset
+                    last = replace(before, log_start_offset=start, size_bytes=ANY_SIZE)
+                    self._check_log_start(process, last)
+                continue
+            if self._replicas.get(key) != seen:
+                self._replicas[key] = seen
+                self._turn_checks.replica(process, replica)
+                self.ledger.replica(seen, reader(replica.log, seen))
+            # Check this even when only the replica's membership in the ISR has changed.
+            self._check_log_start(process, seen)
+        if len(stamps) > len(core.replicas):
+            self._forget_gone(id, core, stamps)
+        self._check_image(process, core.image)
+
+    def _check_disk(self, process: Process, core: Any) -> None:
+        """Check the segments on disk after a broker has started a retention check."""
+        if not core.has_image or core.state.is_closing or process.died_in_turn:
+            return
+        kept = {
+            (tp, bytes(replica.topic_id), base)
+            for tp, replica in core.replicas.items()
+            if replica.log.log_start_offset and not replica.offline
+            for base in passed(
+                replica.log.log_start_offset, replica.log.log_end_offset, segment_files(replica.log)
+            )
+        }
+        self.deletions.looked(process.id, kept)
+
+    def _forget_gone(self, id: int, core: Any, stamps: dict[Any, object]) -> None:
+        """Forget replicas that were deleted, so that new ones of the same name are not compared
+        with them."""
+        for replica in [each for each in stamps if core.replicas.get(each.tp) is not each]:
+            del stamps[replica]
+            self._replicas.pop((id, replica.tp), None)
+            self.ledger.partition(bytes(replica.topic_id), replica.tp).replicas.pop(id, None)
+
+    def _newest_clock(self) -> ClusterClock:
+        """The cluster's clock as the process knows it that has applied most of its jumps. A leader
+        may know a jump before its followers, which delete what it has deleted."""
+        images = (each.see("image") for each in self.cluster.processes.values())
+        clocks: Iterator[ClusterClock] = (image.clock for image in images if image is not None)
+        return max(clocks, key=lambda clock: clock.ahead_ms)
+
+    def _check_log_start(self, process: Process, seen: ReplicaSeen) -> None:
+        truth = self.ledger.partition(seen.topic_id, seen.tp)
+        state = truth.state
+        self.deletions.start_moved(
+            seen, truth.committed, process.wall_ms,
+            is_counted_on=state is not None and process.id in (*state.isr, *state.elr),
+            has_lost=process.restart == "lossy" or process.was_damaged,
+            clock=self._newest_clock(),
+        )  # fmt: skip
+
+    def _check_image(self, process: Process, image: ClusterImage) -> None:
+        if self._images.get(process.id) == image.next_offset:
+            return
+        self._images[process.id] = image.next_offset
+        digest = zlib.crc32(r.encode_all(image.records()))
+        self.ledger.image(f"process {process.id}", image.next_offset, digest)
+
+    def _check_controller(self, process: Process, events: list[Event]) -> None:
+        core: Any = process.core
+        image: ClusterImage = core.image
+        self._topic_ids = image.topic_names
+        if self._controller != process.incarnation:
+            self._controller = process.incarnation
+            self._states.clear()
+            self._alive = frozenset()
+            self.ledger.controller_restarted()
+        if core.log.committed_offset:
+            self._check_image(process, core.log.image)
+        alive = frozenset(broker.id for broker in image.alive())
+        # A broker may join an ISR and be fenced later in the same turn. It keeps its place in the
+        # ISR while the cluster starts.
+        was_alive, self._alive = self._alive, alive
+        registered = self.ledger.registered
+        self.ledger.registered = {id: broker.incarnation for id, broker in image.brokers.items()}
+        before = dict(self._states)
+        states = {
+            TopicPartition(topic.name, index): state
+            for topic in image.topics.values()
+            for index, state in topic.partitions.items()
+        }
+        self._turn_checks.controller(core, events, before, states, registered)
+        for tp, state in states.items():
+            if before.get(tp) is not state:
+                self._states[tp] = state
+                self.ledger.partition_state(tp, state, alive | was_alive)
+
+    # --- for other parts of the simulator -------------------------------------------------
+
+    def state(self, tp: TopicPartition) -> r.PartitionChanged | None:
+        """The state of a partition after the controller's last turn."""
+        return self._states.get(tp)
+
+    def topic_id(self, tp: TopicPartition) -> bytes:
+        """The id of the newest topic of that name."""
+        state = self._states.get(tp)
+        return bytes(state.topic_id) if state is not None else UNKNOWN_TOPIC
+
+    def is_deleted(self, topic_id: bytes) -> bool:
+        """Whether the controller did not have this topic after its last turn."""
+        return topic_id not in self._topic_ids
+
+    def leads(self, broker: int) -> bool:
+        """Whether a broker leads any partition, according to the controller."""
+        return any(state.leader == broker for state in self._states.values())
+
+    def is_of_earlier_epoch(self, broker: int, tp: TopicPartition, offset: int) -> bool:
+        """Whether the committed batch at `offset` is from an earlier leader epoch than the
+        broker's.
+        """
+        replica = self.cluster.processes[broker].replica(tp)
+        if replica is None or offset < 0:
+            return False
+        batch = self.ledger.partition(bytes(replica.topic_id), tp).at(offset)
+        return batch is not None and batch.leader_epoch < replica.leader_epoch
+
+    # --- clients --------------------------------------------------------------------------
+
+    def _topic_id(self, tp: TopicPartition, topic_id: bytes) -> bytes:
+        """The id of the topic that a request is about; UNKNOWN_TOPIC when the replica no longer
+        exists."""
+        if topic_id != ZERO_TOPIC_ID:
+            return topic_id
+        replica = self.cluster.processes[self._at].replica(tp)
+        return bytes(replica.topic_id) if replica is not None else UNKNOWN_TOPIC
+
+    def _leaving(self, request: Message, response: Any, which: Asked) -> None:
+        """Check a reply of the process whose turn has just ended."""
+        self._turn_checks.check_response(self._at, request, response, which)
+        for hook in self.response_hooks:
+            hook(self._at, request, response)
+        if isinstance(request, ProduceRequest):
+            for tp, id, records, result in partition_responses(request, response):
+                if result.error_code != ErrorCode.NONE or records is None:
+                    continue
+                self._check_membership(which)
+                if request.acks == -1 and result.base_offset >= 0:
+                    count = sum(header.record_count for _, header in batches(memoryview(records)))
+                    self.ledger.acknowledged(tp, result.base_offset, count, self._topic_id(tp, id))
+        elif isinstance(request, FetchRequest) and response.responses:
+            wanted = request.topics[0]
+            tp = TopicPartition(wanted.topic, wanted.partitions[0].partition)
+            result = response.responses[0].partitions[0]
+            if result.error_code == ErrorCode.NONE and result.records:
+                self._check_membership(which)
+                is_committed = request.isolation_level == READ_COMMITTED
+                topic_id = self._topic_id(tp, wanted.topic_id)
+                truth = self.ledger.named(tp, topic_id)
+                has_keys = truth is not None and truth.compacted is not None
+                seen = list(batches_seen(memoryview(bytes(result.records)), has_keys))
+                self.ledger.consumed(
+                    tp, seen, topic_id, aborted_of(result) if is_committed else None
+                )
+
+    def _check_membership(self, which: Asked) -> None:
+        """Check INV-19 for a successful reply. Requests from before the gap may get a response at
+        once: the reply was true while the request was under way."""
+        is_new = which in self.cluster.processes[self._at].asked_since_gap
+        require(
+            self._at not in self._unsure or not is_new, "INV-19",
+            "a broker that stood still asks the coordinator before it serves clients",
+            lambda: f"process {self._at} has no answer yet on whether it is still a member",
+        )  # fmt: skip
+
+
+def partition_responses(
+    request: ProduceRequest, response: Any
+) -> Iterator[tuple[TopicPartition, TopicId, Any, PartitionProduceResponse]]:
+    """Yield each partition of a Produce request, with its topic id, records and response."""
+    for topic, topic_response in zip(request.topic_data, response.responses, strict=True):
+        parts = zip(topic.partition_data, topic_response.partition_responses, strict=True)
+        for data, result in parts:
+            tp = TopicPartition(topic.name, data.index)
+            yield tp, topic.topic_id, data.records, result
+
+
+def stamp_of(replica: Any) -> object:
+    """A value that changes whenever `replica_seen` may change. It is cheaper to compute."""
+    log, leader = replica.log, replica.leader
+    if log is None:
+        return None
+    return (
+        replica.topic_id, replica.offline, replica.leader_epoch, log.log_start_offset,
+        log.written_end, log.high_watermark, log.compactions, id(log.config), id(replica.state),
+        None if leader is None else (id(leader), leader.isr, leader.maximal_isr),
+        # The stamp keeps these objects alive, so that no new object gets one of their ids.
+        log.config, replica.state, leader,
+    )  # fmt: skip
+
+
+def replica_seen(
+    process: Process,
+    tp: TopicPartition,
+    replica: Any,
+    *,
+    is_keyed: bool = False,
+    is_first: bool = False,
+) -> ReplicaSeen | None:
+    """The state of a replica for the checks; None when it is offline. With `is_keyed`, it is
+    checked like a compacted one. `is_first` is set for the first report since its log was
+    opened."""
+    if replica.offline or replica.log is None or replica.state is None:
+        return None
+    log, leader = replica.log, replica.leader
+    return ReplicaSeen(
+        broker=process.id,
+        incarnation=process.incarnation,
+        tp=tp,
+        topic_id=bytes(replica.topic_id),
+        is_leader=leader is not None,
+        leader_epoch=replica.leader_epoch,
+        log_start_offset=log.log_start_offset,
+        log_end_offset=log.written_end,
+        high_watermark=log.high_watermark,
+        isr=frozenset(leader.isr) if leader is not None else frozenset(),
+        maximal_isr=frozenset(leader.maximal_isr) if leader is not None else frozenset(),
+        min_isr=min(log.config.min_insync_replicas, len(replica.state.replicas)),
+        is_compacted=is_keyed or log.config.is_compacted,
+        compactions=log.compactions // COMPACTIONS_PER_CHECK,
+        size_bytes=log.size_bytes,
+        flushed_end=log.flushed_end,
+        partition_epoch=leader.partition_epoch if leader is not None else -1,
+        positions=_positions(process.id, leader) if leader is not None else (),
+        producers_end=_producers_end(log),
+        producers=_producers(log) if is_first else None,
+        producers_in_log=producers_of(sound_batches(log)) if is_first else {},
+        last_stable_offset=log.last_stable_offset,
+        open_transactions=dict(log.producers.transactions.open),
+        is_settled=not process.died_in_turn,
+    )
+
+
+def segment_files(log: Any) -> list[int]:
+    """The base offsets of the segments on disk, in order."""
+    names = log.files.list(log.directory)
+    return [int(name.removesuffix(LOG)) for name in names if name.endswith(LOG)]
+
+
+def _positions(me: int, leader: Any) -> tuple[Position, ...]:
+    return (
+        Position(me, 0, leader.position, True),
+        *(
+            Position(id, follower.incarnation, follower.log_end, follower.stream is not None)
+            for id, follower in leader.followers.items()
+        ),
+    )
+
+
+def _producers_end(log: Any) -> int:
+    """The exclusive end of the newest batch in the producer state.
+
+    The producer state also has batches that are staged and not written yet, which matters when the
+    process is killed during a turn."""
+    end: int = log.producers.end_offset
+    return end if end > log.log_end_offset else min(end, log.written_end)
+
+
+def _producers(log: Any) -> dict[int, ProducerSeen]:
+    return {
+        id: ProducerSeen(epoch, tuple(batch[3] for batch in batches))
+        for id, (epoch, batches) in log.producers.view().items()
+    }
+
+
+def reader(log: Any, seen: ReplicaSeen) -> Read:
+    """Reads the batches of a replica, with their records if it is compacted."""
+    return lambda start, end: batches_of(log, start, end, has_keys=seen.is_compacted)
+
+
+def batches_of(
+    log: Any, start: int, end: int, *, has_keys: bool | None = None
+) -> Iterator[BatchSeen]:
+    """Read the batches of a log between two offsets from its files. With `has_keys`, they contain
+    their records."""
+    if has_keys is None:
+        has_keys = log.config.is_compacted
+    while start < end:
+        data = peek(log, start, 1 << 20, end)
+        if not data and has_keys:
+            # `end` may be an old high watermark, inside a batch that compaction has emptied.
+            data = peek(log, start, 1, log.written_end)
+            first = read_header(data)
+            is_beyond = not first.record_count and first.base_offset <= start < end
+            require(
+                is_beyond and first.last_offset >= end, "INV-15", "offsets have no gaps",
+                f"no records from {start} to {end} in {log.tp}",
+            )  # fmt: skip
+            return
+        require(bool(data), "INV-15", "offsets have no gaps", f"no record at {start} in {log.tp}")
+        for batch in batches_seen(memoryview(data), has_keys):
+            if batch.last_offset >= start:
+                yield batch
+            start = max(start, batch.last_offset + 1)
+
+
+def batches_seen(data: memoryview, has_keys: bool) -> Iterator[BatchSeen]:
+    """Decode batches. With `has_keys`, they contain their records."""
+    for position, header in batches(data):
+        yield _batch_seen(bytes(data[position : position + header.size]), has_keys)
+
+
+@functools.lru_cache(maxsize=BATCHES_KEPT)
+def _batch_seen(whole: bytes, has_keys: bool) -> BatchSeen:
+    header = read_header(whole)
+    return BatchSeen(
+        header.base_offset,
+        header.last_offset,
+        header.leader_epoch,
+        zlib.crc32(whole),
+        header.producer_id,
+        header.producer_epoch,
+        header.base_sequence,
+        header.max_timestamp,
+        tuple(record_seen(record) for record in read_records(whole)) if has_keys else (),
+        header.attributes,
+        read_marker(whole) if header.is_control else None,
+    )
+
+
+def record_seen(record: Record) -> RecordSeen:
+    parts = (record.timestamp, record.value, list(record.headers))
+    digest = zlib.crc32(repr(parts).encode())
+    return RecordSeen(record.offset, record.key, digest, record.value is None, record.value)

@@ -1,0 +1,149 @@
+"""A simulated program that uses kcluster's own client: a state machine of `client_core`.
+
+    state machine --- requests ---> SimClient --- frames ---> brokers
+          ^                             |
+          '------ replies, timers ------'      requests and replies go into the history
+
+Group members, producers and transactional producers extend it. It can be killed, or stand still for
+a while and then continue as if no time had passed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Generic, Protocol, TypeVar
+
+from kcluster.client_core.exchange import Exchange, Outgoing, Timeouts
+from kcluster.sim.clients.raw import Call, SimClient
+from kcluster.sim.scheduler import MS
+from kcluster.wire.codec.message import Message
+
+NO_END_MS = 1_000_000
+"""The timeout of requests. It never ends, because the state machine has its own timeouts."""
+
+OnResponse = Callable[[Any, bool], Any]
+"""(response or None, is_old): called when the program handles a reply. Returns the reply that the
+state machine gets."""
+
+
+class Core(Protocol):
+    exchange: Exchange
+
+    def tick(self, now_ms: int) -> None: ...
+
+    def next_deadline(self) -> int | None: ...
+
+
+C = TypeVar("C", bound=Core)
+
+
+class Application(Generic[C]):
+    def __init__(self, client: SimClient) -> None:
+        self.client = client
+        self.core: C | None = None
+        """None while the program does not run."""
+        self._random = client.random
+        self._tick_at_ms: int | None = None
+        self._missed: list[Callable[[], None]] | None = None
+        """The replies that arrived while the process stands still; None while it runs."""
+
+    @property
+    def _now_ms(self) -> int:
+        return self.client.cluster.now_ms
+
+    def _exchange(self) -> Exchange:
+        brokers = list(self.client.cluster.broker_ids)
+        self._random.shuffle(brokers)
+        return Exchange(brokers, Timeouts(request_ms=3_000, backoff_ms=20, topic_ms=1 << 40))
+
+    # --- for subclasses ---------------------------------------------------------------------
+
+    def _work(self, core: C) -> None:
+        """Handle the results of the state machine. Called after each event."""
+
+    def _observe(self, outgoing: Outgoing) -> OnResponse:
+        """Called when a request is sent."""
+        return lambda response, is_old: response
+
+    def _is_old(self, outgoing: Outgoing) -> bool:
+        """Whether the reply that arrives now may show an old state: another broker has become the
+        coordinator."""
+        return False
+
+    def _late_ms(self, request: Message) -> int:
+        """How late a request leaves, see `Call.late_ms`."""
+        return 0
+
+    # --- the process ------------------------------------------------------------------------
+
+    def die(self) -> None:
+        """End the process with SIGKILL."""
+        self.client.cluster.note(f"{self.client.name} dies")
+        self.core = None
+        self.client.hang_up()
+
+    def _stand_still(self) -> None:
+        self._missed = []
+        self.client.cluster.note(f"{self.client.name} stands still")
+
+    def _wake(self) -> None:
+        """Continue after standing still: the missed replies come last."""
+        self.client.cluster.note(f"{self.client.name} goes on")
+        missed, self._missed = self._missed or [], None
+        self._tick()
+        for each in missed:
+            each()
+
+    # --- the state machine ------------------------------------------------------------------
+
+    def _advance(self) -> None:
+        """Handle the results of the state machine, send its requests, and set its timer."""
+        core = self.core
+        if core is None:
+            return
+        self._work(core)
+        while core.exchange.outgoing:
+            outgoing, core.exchange.outgoing = core.exchange.outgoing, []
+            for each in outgoing:
+                self._send(core, each)
+        deadline = core.next_deadline()
+        if deadline is not None:
+            self._tick_by(max(deadline, self._now_ms + 1))
+
+    def _tick_by(self, at_ms: int) -> None:
+        if self._tick_at_ms is None or at_ms < self._tick_at_ms:
+            self._tick_at_ms = at_ms
+            self.client.cluster.scheduler.at(at_ms * MS, lambda: self._timer(at_ms))
+
+    def _timer(self, at_ms: int) -> None:
+        if self._tick_at_ms == at_ms:
+            self._tick_at_ms = None
+        if self._missed is None:
+            self._tick()
+
+    def _tick(self) -> None:
+        core = self.core
+        if core is not None:
+            core.tick(self._now_ms)
+            for connection in core.exchange.take_silent():
+                self.client.drop(connection)
+            self._advance()
+
+    def _send(self, core: C, outgoing: Outgoing) -> None:
+        on_response = self._observe(outgoing)
+
+        def handle(response: Any, is_old: bool) -> None:
+            if self._missed is not None:
+                self._missed.append(lambda: handle(response, is_old))
+            elif self.core is core:
+                response = on_response(response, is_old)
+                core.exchange.arrived(outgoing.correlation, response, self._now_ms)
+                self._advance()
+
+        self.client.call(
+            Call(
+                outgoing.broker_id, outgoing.request, outgoing.version, NO_END_MS,
+                has_response=outgoing.response is not None, late_ms=self._late_ms(outgoing.request),
+            ),
+            lambda response: handle(response, self._is_old(outgoing)),
+        )  # fmt: skip

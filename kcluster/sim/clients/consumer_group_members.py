@@ -1,0 +1,114 @@
+"""Simulated members of the consumer protocol (KIP-848).
+
+They extend `group_clients`, which has members of the classic protocol. Their heartbeats are
+recorded in the history of partition owners.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from kcluster.basics.model import TopicPartition
+from kcluster.check.groups import Committed
+from kcluster.client_core.consumer_membership import JOINS
+from kcluster.client_core.exchange import Outgoing
+from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore
+from kcluster.client_core.membership import CONSUMER, MembershipSettings
+from kcluster.errors import ErrorCode
+from kcluster.sim.clients.application import OnResponse
+from kcluster.sim.clients.consumer_group_plan import ConsumerGroupPlan
+from kcluster.sim.clients.group_members import Coordinators, GroupMember, GroupPlan
+from kcluster.sim.clients.raw import SimClient
+from kcluster.wire.messages import consumer_group_heartbeat as h
+
+
+class ConsumerGroupMember(GroupMember):
+    def __init__(
+        self,
+        client: SimClient,
+        plan: ConsumerGroupPlan,
+        topics: list[str],
+        coordinators: Coordinators,
+        instance_id: str | None,
+    ) -> None:
+        terms = GroupPlan(plan.group, plan.members, plan.classic_assignor, plan.restless * 5)
+        super().__init__(client, terms, topics, coordinators)
+        self._assignor = plan.assignor
+        self._pattern = "|".join(topics) if plan.has_pattern else None
+        self._instance_id = instance_id
+        self._assigned_between: dict[tuple[bytes, int], tuple[int, int]] = {}
+        """By topic id and partition: when the last heartbeat that assigned it was sent, and
+        when its response arrived.
+        """
+
+    def _membership(self) -> MembershipSettings:
+        return MembershipSettings(
+            session_ms=self._random.choice([1_500, 3_000]),
+            rebalance_ms=4_000,
+            leave_ms=2_000,
+            protocol=CONSUMER,
+            server_assignor=self._assignor,
+            instance_id=self._instance_id,
+        )
+
+    def _report_problems(self, core: GroupConsumerCore) -> None:
+        problem = core.problem
+        if problem is None or problem.code != ErrorCode.UNRELEASED_INSTANCE_ID:
+            # A static member cannot come back before the session of its killed process has expired.
+            super()._report_problems(core)
+
+    def _observe(self, outgoing: Outgoing) -> OnResponse:
+        request = outgoing.request
+        if (
+            self._pattern is not None
+            and isinstance(request, h.ConsumerGroupHeartbeatRequest)
+            and request.subscribed_topic_names is not None
+        ):
+            # Other clients can subscribe with a regular expression.
+            request.subscribed_topic_names = None
+            request.subscribed_topic_regex = self._pattern
+        return super()._observe(outgoing)
+
+    @property
+    def _id(self) -> str:
+        assert self.core is not None
+        return self.core.membership.member_id
+
+    def _record_assignment(self, event: Assigned) -> None:
+        assert self.core is not None
+        history, generation = self._history, event.generation
+        self.client.cluster.note(f"{self._id} epoch {generation}: {list(event.partitions)}")
+        # A restarted static member keeps its epoch, so it counts as the same member.
+        who = self._instance_id or self._id
+        topics = self.core.exchange.topics
+        for tp in event.partitions:
+            asked, answered = self._assigned_between[topics[tp.topic].topic_id, tp.partition]
+            history.assigned(self.plan.group, generation, who, [tp], asked)
+            history.ownership.given(self._group_partition(tp), self._id, asked, answered)
+
+    def _record_revocation(self, partitions: Sequence[TopicPartition]) -> None:
+        for tp in partitions:
+            self._history.ownership.revoked(self._group_partition(tp), self._id)
+
+    def _record_response(
+        self,
+        request: Any,
+        response: Any,
+        asked: int,
+        commits: dict[TopicPartition, Committed],
+        is_old: bool,
+    ) -> None:
+        if not isinstance(response, h.ConsumerGroupHeartbeatResponse):
+            super()._record_response(request, response, asked, commits, is_old)
+        elif not response.error_code and self.core is not None:
+            answered = self._history.moment()
+            if request.member_epoch > JOINS and not is_old:
+                # A heartbeat without partitions means that the member still owns the same ones.
+                for tp in sorted(self.core.membership.owned):
+                    self._history.ownership.claimed(
+                        self._group_partition(tp), self._id, asked, answered
+                    )
+            for assigned in response.assignment.topic_partitions if response.assignment else ():
+                for index in assigned.partitions:
+                    self._assigned_between[assigned.topic_id, index] = asked, answered

@@ -1,0 +1,31 @@
+"""Starts the members of a simulated group of the consumer protocol.
+
+Some groups have classic members as well, so that they change between the protocols.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from kcluster.sim.clients.consumer_group_members import ConsumerGroupMember
+from kcluster.sim.clients.consumer_group_plan import ConsumerGroupPlan
+from kcluster.sim.clients.group_members import GroupLoad, GroupMember, GroupPlan
+from kcluster.sim.clients.raw import SimClient
+
+
+def begin(
+    load: GroupLoad, plan: ConsumerGroupPlan, make_client: Callable[[str], SimClient]
+) -> None:
+    """Start the first member of the consumer protocol at once, and the others one after another.
+    Classic members start at any time."""
+    topics = sorted(load.topics)
+    for number in range(plan.members):
+        client = make_client(f"{plan.group}/{number}")
+        instance_id = f"{plan.group}-{number}" if number < plan.static else None
+        member = ConsumerGroupMember(client, plan, topics, load.coordinators, instance_id)
+        load.add(plan.group, member, number * client.random.randint(0, 3000))
+    terms = GroupPlan(plan.group, plan.classic, plan.classic_assignor, plan.restless)
+    for number in range(plan.classic):
+        client = make_client(f"{plan.group}/classic{number}")
+        classic = GroupMember(client, terms, topics, load.coordinators)
+        load.add(plan.group, classic, client.random.choice([0, client.random.randint(0, 6000)]))

@@ -1,0 +1,499 @@
+"""Simulated members of a consumer group, with the state machine that `kcluster consume -g` runs.
+
+A member takes a few records at a time, and marks them as processed a little later. By chance it
+leaves, joins again, is killed, or stands still for a while and then continues as if it still had
+its partitions. After `settle`, all members join and stay.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Mapping, Sequence
+from dataclasses import dataclass
+from random import Random
+from typing import Any
+
+from kcluster.basics.model import NO_EPOCH, NO_LEADER, OFFSETS_TOPIC, TopicPartition
+from kcluster.check.groups import Committed, GroupHistory
+from kcluster.check.ownership import GroupPartition
+from kcluster.check.seen import require
+from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
+from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, From
+from kcluster.client_core.exchange import Outgoing, broker_of_connection
+from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore
+from kcluster.client_core.membership import MembershipSettings
+from kcluster.config import Settings
+from kcluster.core.coordinators.placement import partition_of
+from kcluster.core.metadata.records import GroupPlacement
+from kcluster.core.traces import (
+    BecameLeader,
+    GroupDeleted,
+    GroupRebalancing,
+    MemberChange,
+    MemberChanged,
+    Warned,
+    WarningKind,
+)
+from kcluster.errors import ErrorCode
+from kcluster.sim.clients.application import Application, OnResponse
+from kcluster.sim.clients.raw import RETRY_BACKOFF_MS, Call, SimClient, Sleep, Step, Task
+from kcluster.sim.cluster import SimCluster
+from kcluster.sim.process import Process
+from kcluster.sim.scheduler import MS
+from kcluster.wire.consumer_protocol import decode_assignment
+from kcluster.wire.messages import find_coordinator as fc
+from kcluster.wire.messages import offset_commit as oc
+from kcluster.wire.messages import offset_fetch as of
+from kcluster.wire.messages import sync_group as sg
+
+GROUP_SETTINGS = {
+    "group.min.session.timeout.ms": "1000",
+    "group.consumer.min.session.timeout.ms": "1000",
+    "group.consumer.session.timeout.ms": "2000",
+    "group.consumer.min.heartbeat.interval.ms": "100",
+    "group.consumer.heartbeat.interval.ms": "300",
+}
+"""Very short sessions, so that some expire during a simulation."""
+
+
+@dataclass(frozen=True, slots=True)
+class GroupPlan:
+    """One group of the classic protocol, as drawn from the seed."""
+
+    group: str
+    members: int
+    assignor: str
+    restless: float
+    """The chance that a member leaves, dies or stands still, each time that it may."""
+
+    @staticmethod
+    def draw(group: str, choice: Random) -> GroupPlan:
+        return GroupPlan(
+            group,
+            choice.choice([1, 2, 3]),
+            choice.choice([RANGE, COOPERATIVE_STICKY]),
+            choice.choice([0.1, 0.3, 0.6]),
+        )
+
+
+class Coordinators:
+    """Knows the true coordinator of each group, which the processes learn later. With another
+    `topic`, it is that of each transactional id."""
+
+    def __init__(
+        self,
+        cluster: SimCluster,
+        topic: str = OFFSETS_TOPIC,
+        partitions: str = "offsets.topic.num.partitions",
+    ) -> None:
+        """`partitions` is the setting with the number of the topic's partitions."""
+        self._topic = topic
+        self._partitions = Settings(cluster.settings).int(partitions)
+        self._leaders: dict[int, tuple[int, int]] = {}
+        """The latest leader of each partition: (leader epoch, broker)."""
+        self._processes = cluster.processes
+        cluster.listeners.append(self._traced)
+
+    def _traced(self, process: Process, trace: Any) -> None:
+        if isinstance(trace, BecameLeader) and trace.topic == self._topic:
+            latest = self._leaders.get(trace.partition, (NO_EPOCH, NO_LEADER))
+            self._leaders[trace.partition] = max(latest, (trace.leader_epoch, process.id))
+
+    def is_deposed(self, broker_id: int, group: str) -> bool:
+        """Whether another broker has become the group's coordinator.
+
+        As in Kafka, a previous coordinator that does not know this yet still returns the offsets
+        that it knows. It can commit none. A member that starts there reads some records again."""
+        partition = partition_of(group, self._partitions, GroupPlacement.ABSOLUTE_HASH)
+        latest = self._leaders.get(partition)
+        return latest is not None and latest[1] != broker_id
+
+    def is_known_to(self, broker_id: int, group: str) -> bool:
+        """Whether a broker has learned who the group's coordinator is. Otherwise it may ask the
+        previous one."""
+        partition = partition_of(group, self._partitions, GroupPlacement.ABSOLUTE_HASH)
+        core: Any = self._processes[broker_id].core
+        state = core and core.image.partition(TopicPartition(self._topic, partition))
+        epoch, _ = self._leaders.get(partition, (NO_EPOCH, NO_LEADER))
+        return state is not None and state.leader_epoch >= epoch
+
+
+class RemovalsAfterPauses:
+    """Checks that a group coordinator which stood still removes no member too early. It received no
+    heartbeats in that time, so it must wait for at least the shortest session timeout."""
+
+    LEAST_MS = int(GROUP_SETTINGS["group.min.session.timeout.ms"])
+
+    def __init__(self, cluster: SimCluster) -> None:
+        self._cluster = cluster
+        self._resumed_ms: dict[int, int] = {}
+        """When each broker continued after it had stood still."""
+        self._follows_expiry = False
+        """Whether the last trace was of an expired session. Its rebalance is traced next."""
+        cluster.listeners.append(self._traced)
+
+    def _traced(self, process: Process, trace: Any) -> None:
+        now_ms = self._cluster.now_ms
+        if isinstance(trace, Warned) and trace.kind == WarningKind.PROCESS_STOOD_STILL:
+            self._resumed_ms[process.id] = now_ms
+        elif isinstance(trace, GroupRebalancing) and self._follows_expiry:
+            listened_ms = now_ms - self._resumed_ms.get(process.id, now_ms - self.LEAST_MS)
+            require(
+                listened_ms >= self.LEAST_MS, "unheard-member",
+                "a coordinator that stood still waits for heartbeats",
+                f"broker {process.id} removed a member after {listened_ms} ms: {trace.cause}",
+            )  # fmt: skip
+        self._follows_expiry = (
+            isinstance(trace, MemberChanged) and trace.change == MemberChange.SESSION_EXPIRED
+        )
+
+
+class GroupMember(Application[GroupConsumerCore]):
+    """A process that is a member of a group. With each start it gets a new member id."""
+
+    def __init__(
+        self, client: SimClient, plan: GroupPlan, topics: list[str], coordinators: Coordinators
+    ) -> None:
+        super().__init__(client)
+        self.plan = plan
+        self._coordinators = coordinators
+        self.topics = topics
+        self.is_settled = False
+        self._taken: list[ConsumerRecord] = []
+        self._assignments: dict[TopicPartition, int] = {}
+        self._serial = 0
+        self._starts = 0
+
+    @property
+    def _history(self) -> GroupHistory:
+        return self.client.history.groups
+
+    def start(self) -> None:
+        self.client.run_task(self.task())
+
+    def task(self) -> Task:
+        client, chance = self.client, self._random
+        while not client.is_stopped:
+            core = self.core
+            if core is None:
+                self._begin()
+            elif core.is_out:
+                self._report_problems(core)
+                self.core = None
+            elif not self.is_settled and chance.random() < self.plan.restless:
+                match chance.choice(["leave", "die", "stand still"]):
+                    case "leave":
+                        core.leave(client.cluster.now_ms)
+                        self._advance()
+                    case "die":
+                        self.die()
+                    case _:
+                        self._stand_still()
+                        yield Sleep(chance.choice([300, 5_000]))
+                        self._wake()
+            yield Sleep(chance.randint(100, 2500))
+        if self.core is not None and not self.core.is_out:
+            self.core.leave(client.cluster.now_ms)
+            self._advance()
+
+    def _begin(self) -> None:
+        self._starts += 1
+        self.core = GroupConsumerCore(
+            self._exchange(),
+            self.plan.group,
+            self.topics,
+            From(),
+            membership=self._membership(),
+            consumer=ConsumerSettings(max_wait_ms=200),
+            commit_ms=self._random.choice([50, 500]),
+            member_id=f"{self.client.name}/{self._starts}",
+        )
+        self.core.join(self.client.cluster.now_ms)
+        self._advance()
+
+    def _membership(self) -> MembershipSettings:
+        return MembershipSettings(
+            session_ms=self._random.choice([1_500, 3_000]),
+            rebalance_ms=4_000,
+            heartbeat_ms=300,
+            recount_ms=2_000,
+            leave_ms=2_000,
+            assignor=self.plan.assignor,
+        )
+
+    def die(self) -> None:
+        assert self.core is not None
+        self._record_revocation(sorted(self.core.membership.owned))
+        self._taken.clear()
+        super().die()
+
+    def _wake(self) -> None:
+        """Continue after standing still: first with the records, then with the missed replies."""
+        assert self.core is not None
+        self.core.done(self._taken)
+        self._taken.clear()
+        super()._wake()
+
+    def _report_problems(self, core: GroupConsumerCore) -> None:
+        if core.problem is not None:
+            self.client.unexpected_errors.append(f"{self.client.name} is out: {core.problem}")
+        for tp, error in core.consumer.problems:
+            self.client.unexpected_errors.append(f"{self.client.name} cannot read {tp}: {error}")
+
+    def _work(self, core: GroupConsumerCore) -> None:
+        for event in core.events:
+            if isinstance(event, Assigned):
+                self._serial += 1
+                self._assignments.update(dict.fromkeys(event.partitions, self._serial))
+                self._record_assignment(event)
+            else:
+                self._record_revocation(event.partitions)
+        core.events.clear()
+        if self._taken and self._random.random() < 0.7:
+            core.done(self._taken)
+            self._taken.clear()
+        core.polled(self.client.cluster.now_ms)
+        taken = core.take(self._random.randint(1, 20))
+        self._taken += taken
+        by_partition: dict[TopicPartition, list[tuple[int, bytes]]] = {}
+        for consumed in taken:
+            record = consumed.record
+            self._history.give(self._group_partition(consumed.tp), record.offset)
+            if record.value is not None:
+                entry = record.offset, bytes(record.value)
+                by_partition.setdefault(consumed.tp, []).append(entry)
+        for tp, entries in by_partition.items():
+            # Within one assignment, each record comes once. So each counts as its own consumer.
+            who = f"{self.client.name}/{self._starts}/{self._assignments[tp]}"
+            self.client.history.poll(who, tp, entries)
+        if self._taken or core.consumer.has_records:
+            self._tick_by(self._now_ms + self._random.randint(1, 30))
+
+    # --- the history ------------------------------------------------------------------------
+
+    def _observe(self, outgoing: Outgoing) -> OnResponse:
+        request = outgoing.request
+        asked, commits = self._history.moment(), self._commits(request)
+
+        def on_response(response: Any, is_old: bool) -> Any:
+            self._record_response(request, response, asked, commits, is_old)
+            return response
+
+        return on_response
+
+    def _is_old(self, outgoing: Outgoing) -> bool:
+        broker_id = broker_of_connection(outgoing.broker_id)
+        return self._coordinators.is_deposed(broker_id, self.plan.group)
+
+    def _record_assignment(self, event: Assigned) -> None:
+        """Partitions were assigned. In the classic protocol, `_record_response` records them from
+        SyncGroup."""
+
+    def _record_revocation(self, partitions: Sequence[TopicPartition]) -> None:
+        """Partitions were revoked. The classic protocol has no checks that need this."""
+
+    def _group_partition(self, tp: TopicPartition) -> GroupPartition:
+        return self.plan.group, tp
+
+    def _commits(self, request: Any) -> dict[TopicPartition, Committed]:
+        if not isinstance(request, oc.OffsetCommitRequest):
+            return {}
+        return {
+            tp: self._history.committing(
+                self._group_partition(tp),
+                request.member_id,
+                request.generation_id_or_member_epoch,
+                partition.committed_offset,
+            )
+            for topic in request.topics
+            for partition in topic.partitions
+            for tp in [TopicPartition(topic.name, partition.partition_index)]
+        }
+
+    def _record_response(
+        self,
+        request: Any,
+        response: Any,
+        asked: int,
+        commits: dict[TopicPartition, Committed],
+        is_old: bool,
+    ) -> None:
+        history = self._history
+        if isinstance(response, sg.SyncGroupResponse) and not response.error_code:
+            partitions = decode_assignment(response.assignment)
+            generation, member = request.generation_id, request.member_id
+            self.client.cluster.note(f"{self.client.name} generation {generation}: {partitions}")
+            history.assigned(self.plan.group, generation, member, partitions, asked)
+        elif isinstance(response, oc.OffsetCommitResponse):
+            record_commits(history, response, commits)
+        elif isinstance(response, of.OffsetFetchResponse) and not is_old:
+            record_reads(history, self.plan.group, self.client.name, response, asked)
+
+
+CERTAINLY_REFUSED = frozenset(
+    {
+        ErrorCode.ILLEGAL_GENERATION,
+        ErrorCode.UNKNOWN_MEMBER_ID,
+        ErrorCode.REBALANCE_IN_PROGRESS,
+        ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
+        ErrorCode.FENCED_INSTANCE_ID,
+        ErrorCode.STALE_MEMBER_EPOCH,
+        ErrorCode.GROUP_ID_NOT_FOUND,
+    }
+)
+"""Errors after which an offset commit was certainly not accepted."""
+
+
+def record_commits(
+    history: GroupHistory,
+    response: oc.OffsetCommitResponse,
+    commits: Mapping[TopicPartition, Committed],
+) -> None:
+    for topic in response.topics:
+        for partition in topic.partitions:
+            commit = commits[TopicPartition(topic.name, partition.partition_index)]
+            if partition.error_code == ErrorCode.NONE:
+                commit.acknowledged = history.moment()
+            elif partition.error_code in CERTAINLY_REFUSED:
+                commit.is_refused = True
+
+
+def record_reads(
+    history: GroupHistory, group: str, who: str, response: of.OffsetFetchResponse, asked: int
+) -> None:
+    for result in response.groups:
+        if result.error_code:
+            continue
+        for topic in result.topics:
+            for partition in topic.partitions:
+                if partition.error_code == ErrorCode.NONE:
+                    tp = TopicPartition(topic.name, partition.partition_index)
+                    history.read((group, tp), who, partition.committed_offset, asked)
+
+
+def find_coordinator(client: SimClient, group: str) -> Generator[Step, Any, int | None]:
+    """Ask any broker for the id of a group's coordinator. Returns None when that fails."""
+    request = fc.FindCoordinatorRequest(coordinator_keys=[group])
+    response = yield Call(client.some_broker(), request, 4)
+    is_failed = response is None or response.coordinators[0].error_code
+    return None if is_failed else int(response.coordinators[0].node_id)
+
+
+class GroupLoad:
+    """The consumer groups of a simulation. Each reads all topics."""
+
+    def __init__(self, cluster: SimCluster, topics: dict[str, int]) -> None:
+        self.topics = topics
+        self.groups: list[str] = []
+        self.members: list[GroupMember] = []
+        self.coordinators = Coordinators(cluster)
+        RemovalsAfterPauses(cluster)
+        self._cluster = cluster
+        cluster.listeners.append(self._traced)
+
+    def _traced(self, process: Process, trace: Any) -> None:
+        if (
+            isinstance(trace, GroupDeleted)
+            and trace.group in self.groups
+            # A previous coordinator cannot commit its deletion.
+            and not self.coordinators.is_deposed(process.id, trace.group)
+        ):
+            self.members[0].client.history.groups.deleted(trace.group)
+
+    def add(self, group: str, member: GroupMember, after_ms: int) -> None:
+        if group not in self.groups:
+            self.groups.append(group)
+        self.members.append(member)
+        self._cluster.scheduler.after(after_ms * MS, member.start)
+
+    def begin(self, plan: GroupPlan, make_client: Callable[[str], SimClient]) -> None:
+        """Start the first member at once, and the others one after another."""
+        for number in range(plan.members):
+            client = make_client(f"{plan.group}/{number}")
+            member = GroupMember(client, plan, sorted(self.topics), self.coordinators)
+            self.add(plan.group, member, number * client.random.randint(0, 3000))
+
+    @property
+    def have_begun(self) -> bool:
+        """Whether every group has had a generation."""
+        history = [member.client.history.groups for member in self.members[:1]]
+        begun = {group for each in history for group, _, _ in each.owners}
+        return all(group in begun for group in self.groups)
+
+    def settle(self) -> None:
+        for member in self.members:
+            member.is_settled = True
+
+    def missing(self, tp: TopicPartition, start_offset: int, end_offset: int) -> str:
+        """Why a group has not committed the end of a partition yet; empty when all have. A
+        partition whose records were all deleted needs no commit."""
+        for group in self.groups:
+            at = self.members[0].client.history.groups.last_known((group, tp))
+            if start_offset < end_offset and at < end_offset:
+                return f"{group} has committed {at} of {tp}, which ends at {end_offset}"
+        return ""
+
+    def observe(self, client: SimClient) -> Task:
+        """Fetch the committed offsets of all groups again and again, and repeat old commits."""
+        while not client.is_stopped:
+            for group in self.groups:
+                yield from self._fetch_offsets(client, group)
+                yield from self._repeat_commit(client, group)
+            yield Sleep(client.random.randint(20, 300))
+
+    def audit(self, client: SimClient) -> Task:
+        """Fetch the committed offsets at the end of the simulation, until there is a reply."""
+        for group in self.groups:
+            while not (yield from self._fetch_offsets(client, group)):
+                yield Sleep(RETRY_BACKOFF_MS)
+
+    def _repeat_commit(self, client: SimClient, group: str) -> Generator[Step, Any, None]:
+        """Repeat a commit although another member has replaced it in a later generation. The group
+        coordinator has to refuse it."""
+        history = client.history.groups
+        old = []
+        for place, commits in sorted(history.commits.items()):
+            acknowledged = [each for each in commits if each.acknowledged is not None]
+            if place[0] == group and acknowledged:
+                newest = max(acknowledged, key=lambda each: each.generation)
+                old += [
+                    (place[1], each)
+                    for each in commits
+                    if each.generation < newest.generation and each.member != newest.member
+                ]
+        coordinator = yield from find_coordinator(client, group)
+        if not old or coordinator is None:
+            return
+        tp, was = client.random.choice(old)
+        part = oc.OffsetCommitRequestPartition(
+            partition_index=tp.partition, committed_offset=was.offset
+        )
+        request = oc.OffsetCommitRequest(
+            group_id=group,
+            generation_id_or_member_epoch=was.generation,
+            member_id=was.member,
+            topics=[oc.OffsetCommitRequestTopic(name=tp.topic, partitions=[part])],
+        )
+        commit = history.committing((group, tp), was.member, was.generation, was.offset)
+        response = yield Call(coordinator, request, 9)
+        if response is not None:
+            record_commits(history, response, {tp: commit})
+
+    def _fetch_offsets(self, client: SimClient, group: str) -> Generator[Step, Any, bool]:
+        """Fetch the committed offsets of a group. Returns whether that succeeded."""
+        coordinator = yield from find_coordinator(client, group)
+        if coordinator is None:
+            return False
+        history, asked = client.history.groups, client.history.groups.moment()
+        topics = [
+            of.OffsetFetchRequestTopics(name=topic, partition_indexes=list(range(count)))
+            for topic, count in sorted(self.topics.items())
+        ]
+        request = of.OffsetFetchRequest(
+            groups=[of.OffsetFetchRequestGroup(group_id=group, topics=topics)]
+        )
+        response = yield Call(coordinator, request, 8)
+        if response is None or response.groups[0].error_code:
+            return False
+        if not self.coordinators.is_deposed(coordinator, group):
+            record_reads(history, group, client.name, response, asked)
+        return True

@@ -1,0 +1,173 @@
+"""The share groups of a simulation: their settings, their members and their administrator."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Sequence
+from random import Random
+from typing import Any, Final
+
+from kcluster.basics.model import SHARE_STATE_TOPIC, TopicPartition
+from kcluster.check.history import History
+from kcluster.core.metadata.image import GROUP_RESOURCE
+from kcluster.sim.checks.rare import RareStates
+from kcluster.sim.checks.share_watch import STATE_PARTITIONS, ShareClient, ShareWatch
+from kcluster.sim.checks.watch import Watch
+from kcluster.sim.clients.admin import alter_config
+from kcluster.sim.clients.group_members import find_coordinator
+from kcluster.sim.clients.raw import Call, SimClient, Sleep, Step, Task
+from kcluster.sim.clients.share_members import ShareMember, SharePlan
+from kcluster.wire.messages import alter_share_group_offsets as alter
+from kcluster.wire.messages import delete_share_group_offsets as delete
+from kcluster.wire.messages.delete_groups import DeleteGroupsRequest
+
+SHARE_SETTINGS: Final = {
+    "group.share.session.timeout.ms": "1500",
+    "group.share.heartbeat.interval.ms": "300",
+    "share.coordinator.state.topic.num.partitions": str(STATE_PARTITIONS),
+    "offsets.retention.check.interval.ms": "1000",
+    "log.cleaner.backoff.ms": "1000",
+}
+"""Sessions expire, and the state topic is cleaned up, soon enough for a simulation."""
+LIMITS: Final = {
+    "group.share.record.lock.duration.ms": [300, 1_000, 4_000],
+    "group.share.delivery.count.limit": [2, 3, 5],
+    "group.share.partition.max.record.locks": [8, 30, 2_000],
+}
+"""The values that a seed may have. Some are lower than users may configure."""
+EMPTY_WITHIN_MS: Final = 3_000
+"""How long the administrator tries. That is enough for the sessions of all members to expire."""
+
+
+class ShareLoad:
+    """The share groups of a simulation. Each reads all topics that have producers."""
+
+    def __init__(self, count: int, choice: Random) -> None:
+        lock_ms, deliveries, locks = self._limits = [
+            choice.choice(each) for each in LIMITS.values()
+        ]
+        self.plans = [
+            SharePlan.draw(f"shares-{number}", choice, (lock_ms, deliveries, locks))
+            for number in range(count)
+        ]
+        self._members: list[ShareMember] = []
+        self._watch: ShareWatch
+
+    def settings(self, min_isr: str) -> dict[str, str]:
+        """The settings of brokers. Without share groups, they would only change the course of other
+        load."""
+        if not self.plans:
+            return {}
+        limits = dict(zip(LIMITS, map(str, self._limits), strict=True))
+        return SHARE_SETTINGS | limits | {"share.coordinator.state.topic.min.isr": min_isr}
+
+    def configure(self, client: SimClient) -> Task:
+        """Give the groups their settings. A broker has them when it knows a later topic."""
+        for plan in self.plans:
+            reset = "earliest" if plan.terms.is_earliest else "latest"
+            level = "read_committed" if plan.terms.is_read_committed else "read_uncommitted"
+            for name, value in ("share.auto.offset.reset", reset), ("share.isolation.level", level):
+                yield from alter_config(client, plan.group, name, value, GROUP_RESOURCE)
+
+    def begin(
+        self,
+        watch: Watch,
+        rare: RareStates,
+        topics: list[str],
+        partitions: Callable[[], list[TopicPartition]],
+        make_client: Callable[[str], SimClient],
+    ) -> list[SimClient]:
+        """Start the members one after another. Returns their clients. The administrators have
+        clients of `make_client`, and change the offsets of `partitions`."""
+        terms = {plan.group: plan.terms for plan in self.plans}
+        self._watch = ShareWatch(watch, terms, topics, rare.reached)
+        for plan in self.plans:
+            members = []
+            for number in range(plan.members):
+                client = ShareClient(watch.cluster, f"{plan.group}/{number}", History())
+                client.watch = self._watch
+                members.append(ShareMember(client, plan, topics))
+                client.run_task(members[-1].task(number * client.random.randint(0, 2000)))
+            self._members += members
+            if plan.is_administered:
+                admin = make_client(f"{plan.group}/admin")
+                admin.run_task(self._administer(admin, members, partitions))
+        admin = make_client("share state topic")
+        admin.run_task(alter_config(admin, SHARE_STATE_TOPIC, "segment.ms", "2000"))
+        return [member.client for member in self._members]
+
+    def settle(self) -> None:
+        for member in self._members:
+            member.is_settled = True
+
+    def missing(self, partitions: Sequence[TopicPartition]) -> str:
+        """Why the groups have not finished yet; empty when they have."""
+        if not self.plans:
+            return ""
+        for plan in self.plans:
+            for tp in partitions:
+                if unfinished := self._watch.state(plan.group, tp).unfinished():
+                    return f"SHR-4, SHR-11: {unfinished}"
+        for state in self._watch.states():
+            if state.life is not None and self._watch.is_deleted(state):
+                return f"SHR-12: {state.key.group} has a state of the deleted {state.log.tp}"
+        return ""
+
+    # --- the administrator ----------------------------------------------------------------
+
+    def _administer(
+        self,
+        client: SimClient,
+        members: list[ShareMember],
+        partitions: Callable[[], list[TopicPartition]],
+    ) -> Task:
+        """Send the members away, make a change, and let them come back, again and again."""
+        while True:
+            yield Sleep(client.random.randint(500, 5000))
+            if client.is_stopped:
+                return
+            for member in members:
+                member.go_away()
+            until_ms = client.cluster.now_ms + EMPTY_WITHIN_MS
+            while client.cluster.now_ms < until_ms:
+                if (yield from self._change(client, members[0].plan.group, partitions())):
+                    break
+                yield Sleep(200)
+            for member in members:
+                member.come_back()
+
+    def _change(
+        self, client: SimClient, group: str, partitions: list[TopicPartition]
+    ) -> Generator[Step, Any, bool]:
+        """Ask once for a reset or a deletion. Returns whether it has succeeded."""
+        coordinator = yield from find_coordinator(client, group)
+        if coordinator is None:
+            return False
+        choice, watch = client.random, self._watch
+        tp = choice.choice(partitions)
+        way, asked = choice.choice(["reset", "reset", "offsets", "group"]), next(watch.moments)
+        start = None
+        if way == "reset":
+            states = [watch.state(group, tp)]
+            start = choice.randint(-1, states[0].log.committed_end)
+            states[0].resets.add(start)
+            part = alter.AlterShareGroupOffsetsRequestPartition(tp.partition, start)
+            topic = alter.AlterShareGroupOffsetsRequestTopic(tp.topic, [part])
+            call = Call(coordinator, alter.AlterShareGroupOffsetsRequest(group, [topic]), 0)
+        else:
+            states = [watch.state(group, each) for each in partitions if each.topic == tp.topic]
+            named = delete.DeleteShareGroupOffsetsRequestTopic(tp.topic)
+            call = Call(coordinator, delete.DeleteShareGroupOffsetsRequest(group, [named]), 0)
+            if way == "group":
+                call = Call(coordinator, DeleteGroupsRequest([group]), 2)
+            watch.deleting.add((group, tp.topic if way == "offsets" else None))
+        client.cluster.note(f"{client.name}: {call.request}")
+        response = yield call
+        if response is None or (way != "group" and response.error_code):
+            return False
+        [result] = response.results if way == "group" else response.responses
+        if (result.partitions[0] if way == "reset" else result).error_code:
+            return False
+        for state in states:
+            state.was_reset(start, asked)
+        watch.reached["share offsets reset" if way == "reset" else "share offsets deleted"] += 1
+        return True

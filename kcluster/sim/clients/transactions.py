@@ -1,0 +1,142 @@
+"""The transactions of a simulation: transactional ids, whose producers come and go.
+
+Each transactional id has one producer after another. A producer is killed, also in the middle of a
+transaction, or it goes on as a *zombie* when its successor has begun, until it learns that it is
+fenced. Consumers with read_committed read all records.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from dataclasses import replace
+from random import Random
+from typing import Final
+
+from kcluster.basics.model import TRANSACTIONS_TOPIC, TopicPartition
+from kcluster.check.transaction_rules import Owners
+from kcluster.client_core.coordination import GROUP, TRANSACTION
+from kcluster.core.coordinators.transactions import transaction
+from kcluster.sim.clients.admin import alter_config
+from kcluster.sim.clients.group_members import Coordinators
+from kcluster.sim.clients.raw import SimClient, Sleep, Task
+from kcluster.sim.clients.transactional_producer import TransactionalProducer, TransactionPlan
+from kcluster.sim.mutants.mutant import Patch
+
+PAYMENTS: Final = "payments"
+"""The topic that is written in transactions."""
+PARTITIONS: Final = 3
+MANY_SEGMENTS: Final = {"segment.ms": "1000"}
+"""Short segments give many snapshots and transaction indexes, and something to compact."""
+ZOMBIES: Final = 0.5
+"""The fraction of producers that go on when their successor begins."""
+
+TOPIC_PARTITIONS: Final = "transaction.state.log.num.partitions"
+MIN_ISR: Final = "transaction.state.log.min.isr"
+TRANSACTION_SETTINGS: Final = {
+    TOPIC_PARTITIONS: "2",
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms": "200",
+    "transaction.remove.expired.transaction.cleanup.interval.ms": "500",
+}
+"""Timeouts and expired ids are noticed soon enough for a simulation."""
+EXPIRATION: Final = "transactional.id.expiration.ms"
+
+
+class TransactionLoad:
+    """The transactional ids of a simulation."""
+
+    def __init__(self, count: int, choice: Random, keys: int) -> None:
+        """`keys` is the number of different keys; with 0, records have none."""
+        self.partitions = [
+            TopicPartition(PAYMENTS, index) for index in range(PARTITIONS * bool(count))
+        ]
+        self.owners = Owners()
+        self._coordinators: dict[int, Coordinators] = {}
+        """The true coordinators, by key type."""
+        self._starts = 0
+        self._latest: dict[str, TransactionalProducer] = {}
+        """The newest producer of each transactional id."""
+        self._expiration_ms = choice.choice(["4000", "604800000"])
+        self._last_epoch = choice.choice([3, 10, transaction.LAST_EPOCH])
+        self.plans = [
+            TransactionPlan(
+                f"transactions-{number}",
+                tuple(self.partitions),
+                version=choice.choice([1, 2]),
+                timeout_ms=choice.choice([500, 1_500, 3_000]),
+                delivery_ms=choice.choice([1_000, 5_000, 60_000]),
+                pause_ms=choice.choice([(0, 300), (100, 1_000)]),
+                aborts=choice.choice([0.1, 0.5]),
+                stalls=choice.choice([0.0, 0.05, 0.2]),
+                keys=keys,
+                has_input=choice.random() < 0.5,
+            )
+            for number in range(count)
+        ]
+
+    def few_epochs(self) -> AbstractContextManager[None]:
+        """Let producers run out of epochs, which takes too long with 32,766 of them."""
+        return Patch(transaction, "LAST_EPOCH", lambda was: self._last_epoch).applied()
+
+    def settings(self, min_isr: str) -> dict[str, str]:
+        """The settings of brokers. Without transactions, they would only change the course of other
+        load."""
+        if not self.plans:
+            return {}
+        return TRANSACTION_SETTINGS | {MIN_ISR: min_isr, EXPIRATION: self._expiration_ms}
+
+    def begin(self, make_client: Callable[[str], SimClient], groups: Coordinators) -> None:
+        self._coordinators[GROUP] = groups
+        for plan in self.plans:
+            client = make_client(plan.id)
+            if TRANSACTION not in self._coordinators:
+                self._coordinators[TRANSACTION] = Coordinators(
+                    client.cluster, TRANSACTIONS_TOPIC, TOPIC_PARTITIONS
+                )
+            client.run_task(self._run(plan, client, make_client))
+            for name, value in MANY_SEGMENTS.items():
+                client.run_task(alter_config(client, TRANSACTIONS_TOPIC, name, value))
+
+    def finish(self, make_client: Callable[[str], SimClient]) -> None:
+        """Let each transactional id commit one more transaction, now that all faults have ended."""
+        for plan in self.plans:
+            last = replace(plan, aborts=0.0, stalls=0.0, delivery_ms=60_000, commits_max=1)
+            client = make_client(f"{plan.id}/last")
+            client.run_task(self._commit_once(last, make_client))
+
+    def _producer(
+        self, plan: TransactionPlan, make_client: Callable[[str], SimClient]
+    ) -> TransactionalProducer:
+        """A new producer. It and the previous one with its id may fence each other."""
+        if (before := self._latest.get(plan.id)) is not None:
+            before.has_rival = True
+        self._starts += 1
+        client = make_client(f"{plan.id}/{self._starts}")
+        self._latest[plan.id] = TransactionalProducer(
+            client, plan, self.owners, self._coordinators, has_rival=before is not None
+        )
+        return self._latest[plan.id]
+
+    def _commit_once(self, plan: TransactionPlan, make_client: Callable[[str], SimClient]) -> Task:
+        """A late request of an earlier producer may fence the first one."""
+        commits = 0
+        while not commits:
+            producer = self._producer(plan, make_client)
+            yield from producer.task()
+            commits = producer.commits
+
+    def _run(
+        self,
+        plan: TransactionPlan,
+        client: SimClient,
+        make_client: Callable[[str], SimClient],
+    ) -> Task:
+        """Start one producer after another, until `client` is stopped."""
+        while not client.is_stopped:
+            producer = self._producer(plan, make_client)
+            producer.client.run_task(producer.task())
+            until_ms = client.cluster.now_ms + client.random.choice([300, 2_000, 6_000])
+            while not (client.is_stopped or producer.is_over or client.cluster.now_ms > until_ms):
+                yield Sleep(50)
+            if client.random.random() > ZOMBIES:
+                producer.die()

@@ -1,0 +1,146 @@
+"""A simulated program that writes records with the state machine of `kcluster produce`.
+
+A record that the state machine gives up after `delivery_ms` has an unknown outcome.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from kcluster.basics.model import TopicPartition
+from kcluster.check.history import OK, Sent
+from kcluster.client_core.exchange import ASK_AGAIN, Outgoing
+from kcluster.client_core.producer import Delivery, Failed, ProducerCore, ProducerSettings
+from kcluster.errors import ErrorCode
+from kcluster.sim.clients.application import Application, OnResponse
+from kcluster.sim.clients.raw import TOMBSTONES, SimClient, Sleep, Task
+from kcluster.sim.world import WALL_START_MS
+from kcluster.wire.codec.message import Message
+from kcluster.wire.messages.produce import ProduceRequest, ProduceResponse
+
+POLL_MS = 2
+"""How often a program checks whether the state machine has done what it waits for."""
+REQUEST_MS = 1_500
+"""How long a leader waits for the other replicas."""
+LATE = 0.1
+"""The fraction of late requests, see `Call.late_ms`."""
+ANY_PARTITION = -1
+"""The state machine chooses the partition of each record."""
+
+
+class Producing(Application[ProducerCore]):
+    """A program that sends records and notes them in the history."""
+
+    _may_be_late: tuple[type[Message], ...] = (ProduceRequest,)
+    """The kinds of requests that may arrive when the client has given them up."""
+    _count = 0
+
+    def _begin(self, settings: ProducerSettings) -> ProducerCore:
+        self.core = core = ProducerCore(self._exchange(), settings, self._random)
+        return core
+
+    def _send_record(self, tp: TopicPartition, keys: int, mark: bytes = b"") -> Sent:
+        """Send a record. `keys` is the number of different keys; with 0, it has none. `mark` comes
+        last in its value."""
+        assert self.core is not None
+        chance, client = self._random, self.client
+        key = b"%d" % chance.randrange(keys) if keys else None
+        is_tombstone = key is not None and not mark and chance.random() < TOMBSTONES
+        value = f"{client.name}/{self._count}".encode() + mark
+        self._count += 1
+        sent = Sent(
+            client.name, tp, value, self.core.settings.acks, key=key, is_tombstone=is_tombstone
+        )
+        client.history.sends.append(sent)
+        self.core.send(
+            tp.topic,
+            None if is_tombstone else value,
+            key,
+            partition=None if tp.partition == ANY_PARTITION else tp.partition,
+            timestamp_ms=WALL_START_MS + self._now_ms,
+            now_ms=self._now_ms,
+            on_delivery=lambda delivery: self._delivered(sent, delivery),
+        )
+        return sent
+
+    def _late_ms(self, request: Message) -> int:
+        if not isinstance(request, self._may_be_late) or self._random.random() >= LATE:
+            return 0
+        return self._random.choice([150, 1_000, 4_000])
+
+    def _delivered(self, sent: Sent, delivery: Delivery) -> None:
+        sent.tp = delivery.tp or sent.tp
+        sent.offset = delivery.offset
+
+    def _work(self, core: ProducerCore) -> None:
+        callbacks, core.callbacks = core.callbacks, []
+        for callback, delivery in callbacks:
+            callback(delivery)
+
+
+class Writer(Producing):
+    """Writes to a topic until its client is stopped."""
+
+    def __init__(self, client: SimClient, tp: TopicPartition, keys: int) -> None:
+        """By chance, it lets the state machine choose among all partitions."""
+        super().__init__(client)
+        choice = self._random.choice
+        self._tp = choice([tp, TopicPartition(tp.topic, ANY_PARTITION)])
+        self._keys = keys
+        self._records_max = choice([1, 3, 10])
+        self._pause_ms = choice([(10, 100), (0, 400), (100, 700)])
+        self.settings = ProducerSettings(
+            linger_ms=choice([0, 5, 50]),
+            batch_bytes=choice([150, 65_536]),
+            buffer_bytes=choice([200, 1_000]),
+            delivery_ms=choice([1_000, 5_000, 60_000]),
+            request_ms=REQUEST_MS,
+        )
+
+    def task(self) -> Task:
+        core, chance = self._begin(self.settings), self._random
+        while not self.client.is_stopped:
+            for _ in range(chance.randint(1, self._records_max)):
+                if not core.is_full:
+                    self._send_record(self._tp, self._keys)
+            self._tick()
+            yield Sleep(chance.randint(*self._pause_ms))
+        core.flush(self._now_ms)
+        self._advance()
+        while not core.is_idle:
+            yield Sleep(POLL_MS)
+        self.core = None
+
+    def _delivered(self, sent: Sent, delivery: Delivery) -> None:
+        super()._delivered(sent, delivery)
+        error = delivery.error
+        if error is None:
+            sent.outcome = OK
+        else:
+            sent.error = error.code.name
+
+    def _observe(self, outgoing: Outgoing) -> OnResponse:
+        def on_response(response: Any, is_old: bool) -> Any:
+            if isinstance(response, ProduceResponse):
+                # The client recovers from OUT_OF_ORDER_SEQUENCE_NUMBER, which must not happen here.
+                for code in errors_of(response) - ASK_AGAIN - {ErrorCode.DUPLICATE_SEQUENCE_NUMBER}:
+                    self.client.unexpected_errors.append(f"{self.client.name} got {code.name}")
+            return response
+
+        return on_response
+
+    def _work(self, core: ProducerCore) -> None:
+        super()._work(core)
+        for event in core.events:
+            if isinstance(event, Failed) and event.code != ErrorCode.REQUEST_TIMED_OUT:
+                self.client.unexpected_errors.append(f"{self.client.name}: {event}")
+        core.events.clear()
+
+
+def errors_of(response: ProduceResponse) -> set[ErrorCode]:
+    return {
+        ErrorCode(partition.error_code)
+        for topic in response.responses
+        for partition in topic.partition_responses
+        if partition.error_code
+    }

@@ -1,0 +1,329 @@
+"""All mutants, and the command that measures how soon a simulation notices each of them.
+
+A mutant puts a historical bug back into the code. A simulation that runs with it must fail.
+
+    python -m kcluster.sim.mutants.catalog [NAME ...]     count the seeds until each mutant is caught
+                              --markdown          print the result as a table
+                              --pin FILE          write down the cheapest seed for each mutant
+                              --pin FILE --lost   only for mutants that their seed in FILE misses
+
+The exit status is 1 when a mutant is never caught: then the simulation does not reach the
+situation, or the invariants are too weak. `BUGS` lists the bugs that broke each invariant in Kafka
+or another system. Each of them is one of the mutants, or stands in `INEXPRESSIBLE` with the reason
+why it cannot occur in kcluster.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+import traceback
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ProcessPoolExecutor
+from dataclasses import dataclass
+from functools import cache
+from multiprocessing import get_context
+from pathlib import Path
+from statistics import median
+
+from kcluster.check.seen import InvariantViolated
+from kcluster.sim.cluster import NotReached, StepLimit
+from kcluster.sim.mutants.controller import CONTROLLER_MUTANTS
+from kcluster.sim.mutants.group import GROUP_MUTANTS
+from kcluster.sim.mutants.log import LOG_MUTANTS
+from kcluster.sim.mutants.mutant import Load, Mutant
+from kcluster.sim.mutants.replication import REPLICATION_MUTANTS
+from kcluster.sim.mutants.share import SHARE_MUTANTS
+from kcluster.sim.mutants.transaction import TRANSACTION_MUTANTS
+from kcluster.sim.simulation import Simulation
+from kcluster.sim.starter import end_with_starter
+
+MUTANTS = REPLICATION_MUTANTS | CONTROLLER_MUTANTS | LOG_MUTANTS
+ALL_MUTANTS = MUTANTS | GROUP_MUTANTS | TRANSACTION_MUTANTS | SHARE_MUTANTS
+
+STARTS = (1, 1001, 2001)
+SEEDS_MAX = 1000
+
+BUGS: dict[str, tuple[str, ...]] = {
+    "INV-1": ("KIP-101", "KAFKA-1211"),
+    "INV-2": ("KAFKA-7128",),
+    "INV-3": ("KAFKA-6361", "KIP-279"),
+    "INV-4": ("KAFKA-13091",),
+    "INV-5": ("KAFKA-3978", "KAFKA-9491", "KAFKA-9196", "KAFKA-14704"),
+    "INV-6": ("KAFKA-15583",),
+    "INV-7": ("KIP-320", "KAFKA-7395", "KAFKA-7164", "KAFKA-13141"),
+    "INV-8": ("KAFKA-7415", "KAFKA-10706", "KAFKA-10432", "KAFKA-7897", "KAFKA-20961"),
+    "INV-9": ("KIP-497", "KAFKA-8836", "KAFKA-13916", "KAFKA-14144"),
+    "INV-10": ("KIP-380", "KIP-903", "KAFKA-7235", "KAFKA-14617", "KAFKA-15221"),
+    "INV-11": ("KIP-966",),
+    "INV-14": ("KAFKA-6683", "KAFKA-9892", "KAFKA-12153"),
+    "INV-15": ("KAFKA-7866", "KAFKA-10778"),
+    "INV-16": ("KAFKA-9807",),
+    "INV-17": ("KAFKA-10533", "KAFKA-12460", "KAFKA-13968", "NATS #7556"),
+    "INV-18": ("KAFKA-3968",),
+    "INV-19": ("etcd #20418",),
+    "REP-2": ("KAFKA-6361",),
+    "TXN-1": ("KAFKA-17754", "Redpanda #6018"),
+    "TXN-2": ("KAFKA-5131", "KAFKA-10080"),
+    "TXN-3": ("Redpanda #3036", "Redpanda #10671", "KAFKA-7866"),
+    "TXN-4": ("KAFKA-5376", "KAFKA-13727"),
+    "TXN-5": ("KAFKA-6119", "KAFKA-9600"),
+    "TXN-6": ("KAFKA-12671", "KAFKA-14884"),
+    "TXN-7": ("KAFKA-5351", "KAFKA-7519", "KAFKA-9749", "KAFKA-16352", "KAFKA-19999"),
+    "TXN-8": ("KAFKA-9666", "KAFKA-19367", "KAFKA-20090"),
+    "TXN-10": ("KAFKA-8351", "KAFKA-14055"),
+    "TXN-14": ("KAFKA-9144",),
+    "SHR-1": ("KAFKA-18084", "KAFKA-19954"),
+    "SHR-2": ("KAFKA-19476",),
+    "SHR-3": ("KAFKA-18494", "KAFKA-20742"),
+    "SHR-4": ("KAFKA-19476",),
+    "SHR-5": ("KAFKA-19476",),
+    "SHR-6": ("KAFKA-19555",),
+    "SHR-7": ("KAFKA-17796",),
+    "SHR-8": ("KAFKA-20910",),
+    "SHR-9": ("KAFKA-19953", "KAFKA-19950"),
+    "SHR-10": ("KAFKA-19567",),
+    "SHR-11": ("KAFKA-17351",),
+    "SHR-12": ("KAFKA-19695",),
+}
+"""The bugs that broke each invariant or rule in Kafka or another system."""
+
+INEXPRESSIBLE = {
+    "KAFKA-14704": "a follower receives a high watermark only with pushed records, and nothing is "
+    "pushed to it before it has truncated",
+    "KAFKA-7897": "there is one message format, and every log has an epoch cache",
+    "KAFKA-9807": "one thread reads and moves the high watermark and the last stable offset",
+    "KAFKA-15221": "a position belongs to a stream, and a stream to one incarnation of its "
+    "follower; the notice of the next incarnation closes the stream before the leader proposes "
+    "an ISR",
+    "KAFKA-12460": "the metadata log has one writer and no followers, so it is never truncated",
+    "KAFKA-13968": "brokers write no snapshots of the metadata",
+    "KAFKA-10080": "a state may be stored twice: the coordinator does so before it answers a "
+    "repeated EndTxn",
+    "KAFKA-13727": "compaction removes all records of aborted transactions, so a compacted segment "
+    "needs no transaction index",
+    "KAFKA-14055": "compaction does not read the keys of markers",
+    "KAFKA-16352": "each decided transaction has an object of its own, so the end of one cannot "
+    "remove another",
+    "KAFKA-3968": "a state machine only requests that a file is synced; the disk that carries this "
+    "out also syncs the directory, and its tests check that",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Catch:
+    """How a simulation noticed a mutant."""
+
+    by: str
+    """The id of the violated invariant or rule, "convergence", names of anomalies, or the type of
+    an exception."""
+    steps: int
+    """The steps that the simulation had made by then."""
+    detail: str
+
+
+def catch(mutant: Mutant, seed: int) -> Catch | None:
+    """Run one simulation with the mutant. Return None when it notices nothing."""
+    with mutant.applied():
+        return _failure(seed, mutant.load)
+
+
+@cache
+def is_quiet(seed: int, load: Load) -> bool:
+    """Whether the seed passes without any mutant. A seed that fails by itself proves nothing."""
+    return _failure(seed, load) is None
+
+
+def _failure(seed: int, load: Load) -> Catch | None:
+    groups, consumer_groups, transactions, share_groups = load
+    simulation = Simulation(
+        seed, groups=groups, consumer_groups=consumer_groups, transactions=transactions,
+        share_groups=share_groups,
+    )  # fmt: skip
+    try:
+        result = simulation.run()
+    except InvariantViolated as violated:
+        by, detail = violated.rule, str(violated)
+    except NotReached as missing:
+        by, detail = "convergence", str(missing)
+    except StepLimit as limit:
+        by, detail = "steps without end", str(limit)
+    except Exception as error:
+        if not is_effect(error):
+            raise
+        by, detail = f"{type(error).__name__} in a core", str(error)
+    else:
+        unexpected_errors = ["unexpected client error"] if result.unexpected_errors else []
+        by, detail = ", ".join([*result.anomalies.counts, *unexpected_errors]), str(result)
+    return Catch(by, simulation.cluster.scheduler.steps, detail) if by else None
+
+
+def is_effect(error: Exception) -> bool:
+    """Whether a mutant made a state machine fail. Otherwise its own function is wrong, so nothing
+    was tested: it does not fit the one that it replaces, or raises the error itself."""
+    raised_in = traceback.extract_tb(error.__traceback__)[-1].filename
+    return not isinstance(error, TypeError) and not Path(raised_in).stem.endswith("_mutants")
+
+
+@dataclass(frozen=True, slots=True)
+class Hunt:
+    """A search for a mutant, one seed after another."""
+
+    name: str
+    seeds: int
+    """The number of seeds that were tried."""
+    seed: int
+    """The last seed that was tried."""
+    catch: Catch | None
+    """None when no seed caught the mutant."""
+
+
+def hunt(name: str, start: int, seeds_max: int) -> Hunt:
+    for seed in range(start, start + seeds_max):
+        mutant = ALL_MUTANTS[name]
+        found = catch(mutant, seed)
+        if found is not None and is_quiet(seed, mutant.load):
+            return Hunt(name, seed - start + 1, seed, found)
+    return Hunt(name, seeds_max, start + seeds_max - 1, None)
+
+
+def _pool(processes: int) -> ProcessPoolExecutor:
+    return ProcessPoolExecutor(processes, get_context("spawn"), initializer=end_with_starter)
+
+
+def hunts(
+    names: Sequence[str], starts: Sequence[int], seeds_max: int, processes: int
+) -> Iterator[tuple[Mutant, list[Hunt]]]:
+    """Yield the searches for each mutant, in the order of `names`, as soon as they have ended."""
+    with _pool(processes) as pool:
+        running = [
+            [pool.submit(hunt, name, start, seeds_max) for start in starts] for name in names
+        ]
+        for name, futures in zip(names, running, strict=True):
+            yield ALL_MUTANTS[name], [future.result() for future in futures]
+
+
+def _seeds(found: Sequence[Hunt]) -> str:
+    """The median number of seeds, or how many searches never caught the mutant."""
+    if missed := sum(each.catch is None for each in found):
+        return f"{missed} of {len(found)} never"
+    return f"{median(each.seeds for each in found):g}"
+
+
+def _by(found: Sequence[Hunt]) -> str:
+    return "; ".join(dict.fromkeys(each.catch.by for each in found if each.catch is not None))
+
+
+def row(mutant: Mutant) -> str:
+    """The first columns of the mutant's row in the table: those that do not depend on seeds."""
+    bugs = ", ".join(mutant.bugs) or "-"
+    return f"| `{mutant.name}` | {mutant.what} | {mutant.breaks} | {bugs} |"
+
+
+def reason(bug: str) -> str:
+    return f"- {bug}: {INEXPRESSIBLE[bug]}."
+
+
+def lines(mutant: Mutant, found: Sequence[Hunt], *, is_markdown: bool) -> str:
+    if is_markdown:
+        return f"{row(mutant)} {_seeds(found)} | {_by(found)} |"
+    bugs = ", ".join(mutant.bugs) or "-"
+    return f"{mutant.name:32} {_seeds(found):>12}  {mutant.breaks:26} {bugs:24} {_by(found)}"
+
+
+HEADING = (
+    "| mutant | what goes wrong | breaks | was | seeds | caught by |\n"
+    "|---|---|---|---|---|---|"
+)  # fmt: skip
+
+
+def pins(found: Iterable[Hunt]) -> dict[str, dict[str, int]]:
+    """For each mutant, the seed that catches it in the fewest steps."""
+    cheapest: dict[str, dict[str, int]] = {}
+    for each in found:
+        best = cheapest.get(each.name)
+        if each.catch is not None and (best is None or each.catch.steps < best["steps"]):
+            cheapest[each.name] = {"seed": each.seed, "steps": each.catch.steps}
+    return cheapest
+
+
+def lost(
+    names: Sequence[str], pinned: Mapping[str, Mapping[str, int]], processes: int
+) -> list[str]:
+    """The mutants that their pinned seed no longer catches. A seed takes another course whenever a
+    state machine changes."""
+    known = [name for name in names if name in pinned]
+    seeds = [pinned[name]["seed"] for name in known]
+    with _pool(processes) as pool:
+        caught = pool.map(is_caught, known, seeds)
+        return [name for name, is_still in zip(known, caught, strict=True) if not is_still]
+
+
+def is_caught(name: str, seed: int) -> bool:
+    return catch(ALL_MUTANTS[name], seed) is not None
+
+
+def _pin(path: Path, found: Iterable[Hunt]) -> None:
+    known = json.loads(path.read_text()) if path.exists() else {}
+    known = {name: pin for name, pin in known.items() if name in ALL_MUTANTS}
+    path.write_text(json.dumps(dict(sorted((known | pins(found)).items())), indent=2) + "\n")
+
+
+def _print(line: str) -> None:
+    sys.stdout.write(line + "\n")
+    sys.stdout.flush()
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0] if __doc__ else "")
+    parser.add_argument(
+        "names", nargs="*", metavar="NAME", help="the mutants to search for (default: all)"
+    )
+    parser.add_argument(
+        "--seeds", type=int, default=SEEDS_MAX, help="how many seeds to try at most from each start"
+    )
+    parser.add_argument(
+        "--starts", default=",".join(map(str, STARTS)), help="the first seed of each search"
+    )
+    parser.add_argument("--processes", type=int, default=2, help="how many processes to use")
+    parser.add_argument("--markdown", action="store_true", help="print a Markdown table")
+    parser.add_argument("--details", action="store_true", help="print how each mutant was noticed")
+    parser.add_argument(
+        "--pin", type=Path, help="write the seeds that the tests use into this file"
+    )
+    parser.add_argument(
+        "--lost",
+        action="store_true",
+        help="search only for mutants that the seeds in the file of --pin no longer catch",
+    )
+    options = parser.parse_args()
+    if options.lost and options.pin is None:
+        parser.error("--lost needs --pin")
+    unknown = [name for name in options.names if name not in ALL_MUTANTS]
+    if unknown:
+        parser.error(f"unknown mutants: {', '.join(unknown)}")
+    starts = [int(start) for start in options.starts.split(",")]
+    names = options.names or list(ALL_MUTANTS)
+    if options.lost:
+        names = lost(names, json.loads(options.pin.read_text()), options.processes)
+    if options.markdown:
+        _print(HEADING)
+    everything: list[Hunt] = []
+    for mutant, found in hunts(names, starts, options.seeds, options.processes):
+        _print(lines(mutant, found, is_markdown=options.markdown))
+        if options.details:
+            for each in found:
+                _print(f"    seed {each.seed}: {each.catch.detail if each.catch else 'nothing'}")
+        everything += found
+        if options.pin is not None:
+            _pin(options.pin, everything)
+    if options.markdown and not options.names:
+        _print("\nThese bugs cannot occur in the design of kcluster:\n")
+        for bug in INEXPRESSIBLE:
+            _print(reason(bug))
+    return 0 if all(each.catch is not None for each in everything) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,74 @@
+"""Mutants of consumer groups, which a simulation with groups must catch."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from kcluster.client_core.consumer import From, Place
+from kcluster.client_core.group_consumer import GroupConsumerCore
+from kcluster.core.coordinators.groups import commits
+from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
+from kcluster.core.coordinators.groups.offsets import Offsets
+from kcluster.core.coordinators.shard import Shard
+from kcluster.errors import ErrorCode
+from kcluster.sim.mutants.mutant import Mutant, always, by_name, patch
+
+GROUPS = 2
+CONSUMER_GROUPS = 2
+
+
+def _answers_at_once(was: Any) -> Any:
+    def append(self: Any, turn: Any, batch: Any, done: Any, *rest: Any) -> Any:
+        base_offset = was(self, turn, batch, None, *rest)
+        if done is not None:
+            done(turn, ErrorCode.NONE)
+        return base_offset
+
+    return append
+
+
+def _shows_what_is_staged(was: Any) -> Any:
+    return lambda self, place, high_watermark: was(self, place, 1 << 62)
+
+
+def _begins_at_the_end(was: Any) -> Any:
+    def begin(self: Any, tp: Any, committed: int, leader_epoch: int, now_ms: int) -> None:
+        if tp in self.membership.owned:
+            self.consumer.add(tp, From(Place.END), now_ms)
+
+    return begin
+
+
+GROUP_MUTANTS = by_name(
+    Mutant(
+        "group-answers-early",
+        "a group coordinator answers before its records are committed",
+        "lost-commit, REP-7", (), patch(Shard, "append", _answers_at_once), GROUPS,
+    ),
+    Mutant(
+        "anybody-commits",
+        "offset commits are accepted from members of any generation",
+        "stale-commit, lost-commit", (), patch(commits, "_check", always(None)), GROUPS,
+    ),
+    Mutant(
+        "shows-staged-offsets",
+        "OffsetFetch returns offsets whose records are not committed yet",
+        "lost-commit, REP-7", (), patch(Offsets, "settle", _shows_what_is_staged), GROUPS,
+    ),
+    Mutant(
+        "gives-before-it-is-free",
+        "a partition is assigned to a member while its previous owner still holds it",
+        "two-holders", (), patch(ConsumerGroup, "is_free", always(True)), None, CONSUMER_GROUPS,
+    ),
+    Mutant(
+        "any-epoch-commits",
+        "offset commits of the consumer protocol are accepted from members outside the group",
+        "stale-commit, lost-commit", (), patch(commits, "_check_consumer", always(None)), None,
+        CONSUMER_GROUPS,
+    ),
+    Mutant(
+        "begins-at-the-end",
+        "a member starts to read at the end of a partition, not at the committed offset",
+        "skipped-record", (), patch(GroupConsumerCore, "_begin", _begins_at_the_end), GROUPS,
+    ),
+)  # fmt: skip

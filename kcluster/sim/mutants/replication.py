@@ -1,0 +1,362 @@
+"""Mutants of leaders and followers: positions, truncation, the high watermark, streams."""
+
+from __future__ import annotations
+
+import zlib
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import ANY
+
+import msgspec
+
+from kcluster.core.broker.checkpoints import Checkpoints
+from kcluster.core.broker.roles import Roles
+from kcluster.core.log import pushed
+from kcluster.core.log.checkpoints import HIGH_WATERMARKS
+from kcluster.core.log.leader_epochs import LeaderEpochs
+from kcluster.core.log.partition_log import PartitionLog
+from kcluster.core.log.recovery.epochs import RecoveredEpochs
+from kcluster.core.replication.follower import IncomingStreams
+from kcluster.core.replication.leader import LeaderState
+from kcluster.core.replication.replica import Replica
+from kcluster.core.replication.streams import OutgoingStreams
+from kcluster.errors import ErrorCode
+from kcluster.sim.mutants.mutant import Mutant, Patch, always, always_property, by_name, patch
+
+
+def _truncates_to_own_high_watermark(was: Any) -> Any:
+    def follow(self: Any, turn: Any, state: Any, incoming: Any) -> Any:
+        if self.log.high_watermark < self.log.log_end_offset:
+            self.log.truncate_to(turn, max(self.log.high_watermark, self.log.log_start_offset))
+        return was(self, turn, state, incoming)
+
+    return follow
+
+
+def _restarts_at_the_high_watermark(was: Any) -> Any:
+    def restore(self: Any, turn: Any, log: Any, restart: Any, **options: Any) -> Any:
+        was(self, turn, log, restart, **options)
+        log.truncate_to(turn, max(log.high_watermark, log.log_start_offset))
+
+    return restore
+
+
+def _believes_a_checkpoint_beyond_the_end(was: Any) -> Any:
+    def restore(self: Any, turn: Any, log: Any, restart: Any, **options: Any) -> Any:
+        checkpointed = self._checkpointed(HIGH_WATERMARKS, log.tp)
+        was(self, turn, log, restart, **options)
+        log.high_watermark = max(checkpointed, log.high_watermark)
+
+    return restore
+
+
+def _claims_the_epoch_that_was_asked_for(was: Any) -> Any:
+    def end_offset_for(self: Any, epoch: int, log_end_offset: int) -> Any:
+        found, end_offset = was(self, epoch, log_end_offset)
+        return (epoch, end_offset) if found >= 0 else (found, end_offset)
+
+    return end_offset_for
+
+
+def _shrinks_at_once(was: Any) -> Any:
+    def propose(self: Any, isr: Any, *rest: Any) -> Any:
+        out = was(self, isr, *rest)
+        self.maximal_isr = frozenset(isr)
+        return out
+
+    return propose
+
+
+_LOOKED_AT: dict[Any, Any] = {}
+"""By leader state: the replica positions when it last computed the high watermark."""
+
+
+def _looks_only_when_positions_move(was: Any) -> Any:
+    _LOOKED_AT.clear()
+
+    def advance(self: Any, *rest: Any) -> Any:
+        ends = self.position, *(follower.log_end for follower in self.followers.values())
+        if _LOOKED_AT.get(self) == ends:
+            return False
+        _LOOKED_AT[self] = ends
+        return was(self, *rest)
+
+    return advance
+
+
+def _lets_it_fall(was: Any) -> Any:
+    def advance(self: Any, *rest: Any) -> Any:
+        log = self.log
+        before, log.high_watermark = log.high_watermark, 0
+        if not was(self, *rest):
+            log.high_watermark = before
+        return log.high_watermark != before
+
+    return advance
+
+
+def _joins_with_the_high_watermark(was: Any) -> Any:
+    def may_join(self: Any, follower: Any) -> Any:
+        return follower.stream is not None and follower.log_end >= self.log.high_watermark
+
+    return may_join
+
+
+def _counts_who_diverges(was: Any) -> Any:
+    def open_stream(self: Any, source: int, inc: int, entry: Any, replica: Any, turn: Any) -> Any:
+        was(self, source, inc, entry, replica, turn)
+        leader = replica.leader
+        follower = leader.followers[source]
+        if follower.stream is None and follower.newest_stream == (inc, entry.stream):
+            follower.incarnation = inc
+            position = min(entry.log_end_offset, leader.position)
+            follower.moved(position, leader.position, turn.now_ms)
+
+    return open_stream
+
+
+def _opens_in_any_epoch(was: Any) -> Any:
+    def open_stream(self: Any, source: int, incarnation: int, entry: Any, turn: Any) -> Any:
+        name = self._state.image.topic_names.get(entry.topic_id)
+        replica = self._state.replicas.get((name, entry.partition))
+        if replica is not None and entry.leader_epoch < replica.leader_epoch:
+            entry = msgspec.structs.replace(entry, leader_epoch=replica.leader_epoch)
+        return was(self, source, incarnation, entry, turn)
+
+    return open_stream
+
+
+def _remembers_who_opens(was: Any) -> Any:
+    def open_stream(self: Any, source: int, incarnation: int, *rest: Any) -> Any:
+        self._opener = source, incarnation
+        return was(self, source, incarnation, *rest)
+
+    return open_stream
+
+
+def _asks_once(was: Any) -> Any:
+    def divergence(self: Any, replica: Any, entry: Any) -> Any:
+        agreed = self.__dict__.setdefault("_agreed", set())
+        key = replica.topic_id, replica.tp, self._opener
+        is_within = replica.log.log_start_offset <= entry.log_end_offset <= replica.log.written_end
+        if key in agreed and is_within:
+            return None
+        found = was(self, replica, entry)
+        if found is None:
+            agreed.add(key)
+        return found
+
+    return divergence
+
+
+def _states_the_latest_epoch(was: Any) -> Any:
+    def send_opens(self: Any, turn: Any) -> Any:
+        logs = [replica.log for replica in self.to_open]
+        before = [log.last_epoch for log in logs]
+        for log in logs:
+            log.last_epoch = log.epochs.latest
+        was(self, turn)
+        for log, epoch in zip(logs, before, strict=True):
+            log.last_epoch = epoch
+
+    return send_opens
+
+
+def _forgets_epoch_0(was: Any) -> Any:
+    def finish(self: Any, log: Any) -> Any:
+        if self._restart != "clean" and self.cache.epochs[:1] == [0]:
+            del self.cache.epochs[0], self.cache.starts[0]
+        return was(self, log)
+
+    return finish
+
+
+def _numbers_streams_by_partition(was: Any) -> Any:
+    def send_opens(self: Any, turn: Any) -> Any:
+        to_open = self.to_open
+        for replica in list(to_open):
+            self.to_open = {replica: None}
+            self._next_stream = zlib.crc32(str(replica.tp).encode())
+            was(self, turn)
+            to_open = {**to_open, **self.to_open} if self.to_open else to_open
+            if not self.to_open:
+                to_open.pop(replica, None)
+        self.to_open = to_open
+
+    return send_opens
+
+
+def _takes_an_old_number(was: Any) -> Any:
+    def open_stream(self: Any, source: int, inc: int, entry: Any, replica: Any, turn: Any) -> Any:
+        replica.leader.followers[source].newest_stream = (0, 0)
+        return was(self, source, inc, entry, replica, turn)
+
+    return open_stream
+
+
+def _keeps_the_high_watermark_below(was: Any) -> Any:
+    def truncate_towards(self: Any, turn: Any, *arguments: Any) -> Any:
+        before = self.log.high_watermark
+        changed = was(self, turn, *arguments)
+        self.log.high_watermark = min(before, self.log.log_end_offset)
+        return changed
+
+    return truncate_towards
+
+
+def _answers_as(error: ErrorCode, other: ErrorCode) -> Any:
+    """The leader handles the reply `error` as if it were `other`."""
+
+    def change(was: Any) -> Any:
+        def decided(self: Any, proposal: Any, outcome: Any, now_ms: int) -> Any:
+            if outcome.error == error:
+                outcome = msgspec.structs.replace(outcome, error=other)
+            return was(self, proposal, outcome, now_ms)
+
+        return decided
+
+    return change
+
+
+def _counts_what_is_written(was: Any) -> Any:
+    return property(lambda self: self.written_end)
+
+
+def _finds_every_crc_right(was: Any) -> Any:
+    return SimpleNamespace(iscsi=lambda data: ANY)
+
+
+REPLICATION_MUTANTS = by_name(
+    Mutant(
+        "truncates-to-high-watermark",
+        "a follower truncates to its own high watermark before it asks the leader",
+        "INV-1, INV-8", ("KIP-101",), patch(Replica, "_follow", _truncates_to_own_high_watermark),
+    ),
+    Mutant(
+        "restarts-at-high-watermark",
+        "a restarted broker truncates its logs to the high watermark of its checkpoint",
+        "INV-1, INV-8", ("KAFKA-1211",),
+        patch(Checkpoints, "restore", _restarts_at_the_high_watermark),
+    ),
+    Mutant(
+        "joins-below-epoch-start",
+        "a follower joins the ISR before it has reached the start of the new leader epoch",
+        "INV-2", ("KAFKA-7128",), patch(LeaderState, "may_join", _joins_with_the_high_watermark),
+    ),
+    Mutant(
+        "truncates-without-dialogue",
+        "a leader answers with the epoch that a follower named, even when its own log lacks it",
+        "INV-3, REP-2", ("KAFKA-6361", "KIP-279"),
+        patch(LeaderEpochs, "end_offset_for", _claims_the_epoch_that_was_asked_for),
+    ),
+    Mutant(
+        "shrinks-at-once",
+        "a leader stops waiting for a replica as soon as it proposes to remove it from the ISR",
+        "INV-4", (), patch(LeaderState, "_propose", _shrinks_at_once),
+    ),
+    Mutant(
+        "isr-change-moves-nothing",
+        "a leader does not compute the high watermark again when the ISR has changed",
+        "INV-4", ("KAFKA-13091",), patch(LeaderState, "advance", _looks_only_when_positions_move),
+    ),
+    Mutant(
+        "high-watermark-falls",
+        "a leader lowers its high watermark when the lowest replica position falls",
+        "INV-5", (), patch(LeaderState, "advance", _lets_it_fall),
+    ),
+    Mutant(
+        "checkpoint-beyond-the-end",
+        "a replica accepts a checkpointed high watermark that lies beyond the end of its log",
+        "INV-5", ("KAFKA-3978",),
+        patch(Checkpoints, "restore", _believes_a_checkpoint_beyond_the_end),
+    ),
+    Mutant(
+        "high-watermark-below-the-start",
+        "a follower that restarts its log at the leader's log start keeps a lower high watermark",
+        "INV-5", ("KAFKA-9491",),
+        patch(Replica, "truncate_towards", _keeps_the_high_watermark_below),
+    ),
+    Mutant(
+        "commits-below-min-isr",
+        "the high watermark moves although the ISR is smaller than min.insync.replicas",
+        "INV-6, REP-12", ("KAFKA-15583",),
+        patch(LeaderState, "has_enough_replicas", always_property(True)),
+    ),
+    Mutant(
+        "opens-in-any-epoch",
+        "a leader accepts a stream from a follower that names an older leader epoch",
+        "INV-7", ("KIP-320", "KAFKA-7395"), patch(Roles, "_open", _opens_in_any_epoch),
+    ),
+    Mutant(
+        "asks-once-where-to-truncate",
+        "a leader that has compared logs with a follower does not do so again in a later epoch",
+        "INV-7", ("KAFKA-7164",),
+        (
+            Patch(OutgoingStreams, "open", _remembers_who_opens),
+            Patch(OutgoingStreams, "_divergence", _asks_once),
+        ),
+    ),
+    Mutant(
+        "counts-who-diverges",
+        "a leader counts the position of a follower that must truncate its log first",
+        "INV-7", ("KAFKA-13141",), patch(OutgoingStreams, "open", _counts_who_diverges),
+    ),
+    Mutant(
+        "forgets-empty-epochs",
+        "the epoch cache lacks the leader epochs in which nothing was written",
+        "INV-8", ("KAFKA-7415",), patch(PartitionLog, "assign_epoch", always(None)),
+    ),
+    Mutant(
+        "states-empty-epochs",
+        "a follower reports an epoch that has no records, which truncation can never remove",
+        "INV-8", ("KAFKA-10706",), patch(IncomingStreams, "_send_opens", _states_the_latest_epoch),
+    ),
+    Mutant(
+        "forgets-epoch-0",
+        "recovery leaves leader epoch 0 out of the epoch cache",
+        "INV-8", ("KAFKA-10432", "KAFKA-20961"),
+        patch(RecoveredEpochs, "finish", _forgets_epoch_0),
+    ),
+    Mutant(
+        "rolls-back-what-is-unclear",
+        "a leader withdraws a proposed ISR that the controller may already have accepted",
+        "INV-4, INV-9", ("KAFKA-14144",),
+        patch(
+            LeaderState, "decided",
+            _answers_as(ErrorCode.INVALID_UPDATE_VERSION, ErrorCode.INELIGIBLE_REPLICA),
+        ),
+    ),
+    Mutant(
+        "keeps-what-is-refused",
+        "a leader never withdraws a proposed ISR that the controller has refused",
+        "INV-9", (),
+        patch(
+            LeaderState, "decided",
+            _answers_as(ErrorCode.INELIGIBLE_REPLICA, ErrorCode.INVALID_UPDATE_VERSION),
+        ),
+    ),
+    Mutant(
+        "one-stream-number",
+        "all replication streams of a partition have the same id",
+        "INV-8, REP-3", (),
+        (
+            Patch(IncomingStreams, "_send_opens", _numbers_streams_by_partition),
+            Patch(OutgoingStreams, "open", _takes_an_old_number),
+        ),
+    ),
+    Mutant(
+        "marks-need-data",
+        "followers learn of a new high watermark only with the next record",
+        "REP-4", (), patch(OutgoingStreams, "_push_watermarks", always(None)),
+    ),
+    Mutant(
+        "counts-before-the-flush",
+        "a written record counts before it is flushed, although flush.messages requires a flush",
+        "INV-18", (), patch(PartitionLog, "acknowledgeable_end", _counts_what_is_written),
+    ),
+    Mutant(
+        "trusts-what-is-pushed",
+        "a follower appends pushed batches without checking their CRC",
+        "INV-3", (), patch(pushed, "crc32", _finds_every_crc_right),
+    ),
+)  # fmt: skip

@@ -1,0 +1,402 @@
+"""Messages between the supervisor and the command line, the library or tests.
+
+The program that starts a supervisor writes lines of JSON to its standard input, and reads lines
+from its standard output:
+
+    Up                --->                 later, while the cluster runs in the foreground:
+                      <---  Progress ...   the line "stop" or "kill"
+                      <---  Refused | Running
+
+All other programs use ZeroMQ. They send [request number, command] as one MessagePack frame from a
+DEALER socket to the supervisor's ROUTER socket, and receive [request number, response]. The
+response is sent when the command has been carried out. Repeating a command whose result is already
+there is not an error.
+"""
+
+from __future__ import annotations
+
+from typing import Literal
+
+import msgspec
+
+from kcluster.errors import UsageError
+from kcluster.wire.bus.events import ClusterEvent
+from kcluster.wire.bus.faults import ActiveFault, Fault
+from kcluster.wire.bus.servers import ProcessState
+from kcluster.wire.security import Security
+
+
+class Up(msgspec.Struct, frozen=True, tag=True):
+    """Requests a cluster with these settings. None keeps the setting of an existing cluster, and
+    stands for the default in a new one."""
+
+    name: str
+    directory: str | None = None
+    """An absolute path. None for the recorded or the default directory."""
+    brokers: int | None = None
+    port: int | None = None
+    """The port of the first broker. The ports of the others follow."""
+    is_any_port: bool = False
+    """Whether to use other ports when these are in use."""
+    host: str | None = None
+    """Addresses, separated by commas."""
+    advertise: str | None = None
+    has_containers: bool | None = None
+    """Whether brokers also listen on the bridges to containers."""
+    listen: list[str] | None = None
+    """Other listeners in the format ADDRESS:PORT=NAME."""
+    restart: str | None = None
+    """no, on-failure or always."""
+    options: dict[str, str] | None = None
+    """Broker configs of the option `-X`, already checked."""
+    is_ephemeral: bool = False
+    in_memory: bool = False
+    """Whether an ephemeral cluster has its data in memory, if there is enough room."""
+    is_fresh: bool = False
+    """Whether to delete the existing data of the cluster first."""
+    is_detached: bool = False
+    """Whether the cluster runs in the background. Otherwise it is stopped when the program that has
+    started the supervisor ends."""
+    timeout_ms: int = 30_000
+    transport: str | None = None
+    """ipc or tcp: the transport between the processes of the cluster."""
+    racks: list[str] | None = None
+    """The racks over which brokers are spread in turn. With an empty list, brokers have no rack."""
+    first_id: int | None = None
+    """The id of the first broker of a new cluster; the others count up from it."""
+    has_tls: bool | None = None
+    mechanisms: tuple[str, ...] | None = None
+    """The SASL mechanisms; an empty tuple ends authentication."""
+    has_acls: bool | None = None
+    has_registry: bool | None = None
+    """Whether the cluster has a schema registry."""
+    reader: Literal["up", "run", "python"] = "up"
+    """In whose words a refusal names options: see `supervisor_client/wording.py`."""
+
+
+class Progress(msgspec.Struct, frozen=True, tag=True):
+    """Reports the progress of the start to the program that has started the supervisor."""
+
+    event: str
+    """waiting (until another supervisor has started or stopped the cluster), recovering, ready, up
+    or stopped."""
+    id: int = -1
+    """The process that the event is about: a broker's id, COORDINATOR, REGISTRY, or -1."""
+    text: str = ""
+    elapsed_ms: float = 0.0
+    """Time since the request was read."""
+    bootstrap: str = ""
+    notes: list[str] = []
+    """With the event `up`: how containers and other machines can reach the cluster."""
+    done_bytes: int = 0
+    """With the event `recovering`: bytes of the broker's logs that are recovered."""
+    total_bytes: int = 0
+    """With the event `recovering`: bytes of all its logs."""
+
+
+class Refused(msgspec.Struct, frozen=True, tag=True):
+    """A refused request: what happened, why, and a command that may help."""
+
+    what: str
+    why: str = ""
+    hint: str = ""
+    exit_code: int = 1
+
+    @classmethod
+    def of(cls, error: UsageError) -> Refused:
+        return cls(error.what, error.why, error.hint, error.exit_code)
+
+    def error(self) -> UsageError:
+        return UsageError.kind_of(self.exit_code)(self.what, self.why, self.hint)
+
+
+class Running(msgspec.Struct, frozen=True, tag=True):
+    """The cluster runs already. `differences` lists where it differs from the request."""
+
+    name: str
+    directory: str
+    bootstrap: str
+    differences: list[str]
+    hint: str = ""
+    """A command that removes the difference. Empty when there is none."""
+
+
+Line = Progress | Refused | Running
+
+
+# --- over ZeroMQ --------------------------------------------------------------------------
+
+
+class Describe(msgspec.Struct, frozen=True, tag=True):
+    """Requests the state of the cluster, as `Description`."""
+
+
+class Kill(msgspec.Struct, frozen=True, tag=True):
+    """Send `signal` to processes, and do not restart them, except after `restart_after_ms`.
+    The response comes when the processes have ended, or at once for a signal that does not end
+    them. After `timeout_ms` it gets a response in any case.
+
+    In all commands, `ids` are the ids of brokers, or COORDINATOR. 0 also stands for the coordinator
+    when no broker has the id 0."""
+
+    ids: list[int]
+    signal: int = 9
+    restart_after_ms: int | None = None
+    timeout_ms: int = 5_000
+    loses_power: bool = False
+    """Whether the processes also lose data that they have not synced to disk. Only with SIGKILL."""
+    paused: list[int] = []
+    """Other processes, which are paused for `paused_ms` before the signal is sent. They go on when
+    the killed ones have ended. A link fault drops what these send to them meanwhile."""
+    paused_ms: int = 0
+
+
+class Start(msgspec.Struct, frozen=True, tag=True):
+    """Start processes. The response comes when they are ready."""
+
+    ids: list[int]
+    timeout_ms: int = 30_000
+    waits_until_ready: bool = True
+
+
+class Stop(msgspec.Struct, frozen=True, tag=True):
+    """Stop processes with a controlled shutdown. Those that run after `timeout_ms` are killed."""
+
+    ids: list[int]
+    timeout_ms: int = 30_000
+
+
+class Restart(msgspec.Struct, frozen=True, tag=True):
+    ids: list[int]
+    timeout_ms: int = 30_000
+
+
+class Pause(msgspec.Struct, frozen=True, tag=True):
+    """Send SIGSTOP to processes and, unless `for_ms` is None, SIGCONT after that time."""
+
+    ids: list[int]
+    for_ms: int | None = None
+
+
+class Resume(msgspec.Struct, frozen=True, tag=True):
+    ids: list[int]
+
+
+class SetFault(msgspec.Struct, frozen=True, tag=True):
+    """Begin a fault. The response comes when the processes that carry it out have done so, except
+    for those that are paused or starting."""
+
+    fault: Fault
+    for_ms: int | None = None
+    """Heal it after this time."""
+
+
+class Heal(msgspec.Struct, frozen=True, tag=True):
+    """End faults. Brokers whose logs they have stopped are restarted. Without `numbers`, all faults
+    end, all paused processes continue, and all brokers with stopped logs are restarted,
+    as is a schema registry that has ended."""
+
+    numbers: list[int] = []
+    timeout_ms: int = 30_000
+
+
+class AddBroker(msgspec.Struct, frozen=True, tag=True):
+    timeout_ms: int = 30_000
+    rack: str | None = None
+    """None for the rack with the fewest brokers."""
+
+
+class RemoveBroker(msgspec.Struct, frozen=True, tag=True):
+    """Stop brokers and remove them from the cluster. Their replicas must have been moved before."""
+
+    ids: list[int]
+    timeout_ms: int = 30_000
+
+
+class SaveSnapshot(msgspec.Struct, frozen=True, tag=True):
+    """Save the state of the whole cluster at one moment. The response comes when it is complete."""
+
+    name: str
+    timeout_ms: int = 30_000
+    """How long to wait for processes that are starting."""
+
+
+class RestoreSnapshot(msgspec.Struct, frozen=True, tag=True):
+    """Replace the state of the cluster by a snapshot. The response comes when clients can write."""
+
+    name: str
+    timeout_ms: int = 30_000
+
+
+class AdvanceClock(msgspec.Struct, frozen=True, tag=True):
+    """Move the cluster's clock forward. The response is `ClockAdvanced` when all that is due at the
+    new time has happened."""
+
+    by_ms: int
+    timeout_ms: int = 30_000
+
+
+class Down(msgspec.Struct, frozen=True, tag=True):
+    """Stop the cluster. The response comes when all processes except the supervisor have ended."""
+
+    timeout_ms: int = 30_000
+    is_forced: bool = False
+    """Whether to kill all processes at once."""
+
+
+class Follow(msgspec.Struct, frozen=True, tag=True):
+    """Requests new events. The supervisor sends them as `Told`, each time with the number of this
+    request. It stops after `lease_ms` unless the client repeats the request."""
+
+    after: int
+    """Events begin after this sequence number, or with the next event when it is -1."""
+    lease_ms: int = 10_000
+
+
+class Watch(msgspec.Struct, frozen=True, tag=True):
+    """Requests a `Description` now, every `interval_ms`, and whenever a process changes. All have
+    the number of this request. The supervisor stops after `lease_ms` unless the client repeats the
+    request."""
+
+    interval_ms: int = 1_000
+    lease_ms: int = 10_000
+
+
+Command = (
+    Describe
+    | Kill
+    | Start
+    | Stop
+    | Restart
+    | Pause
+    | Resume
+    | SetFault
+    | Heal
+    | AddBroker
+    | RemoveBroker
+    | SaveSnapshot
+    | RestoreSnapshot
+    | AdvanceClock
+    | Down
+    | Follow
+    | Watch
+)
+
+
+class ProcessInfo(msgspec.Struct, frozen=True):
+    state: ProcessState
+    host: str = ""
+    """The host that clients use; empty for the coordinator."""
+    port: int = 0
+    data_dir: str = ""
+    log_path: str = ""
+    rss_bytes: int = 0
+    cpu_ms: int = 0
+    """User and system CPU time since its start."""
+    since_ms: int = 0
+    """Wall clock time of the last change of its state."""
+    starts: int = 0
+    last_end: str = ""
+    """How the last incarnation ended: "SIGKILL by command", "exit 1", ..."""
+    recovered: tuple[int, int] | None = None
+    """While a broker recovers its logs: (bytes recovered, total bytes)."""
+
+
+class RegistryStatus(msgspec.Struct, frozen=True):
+    """The schema registry. The JSON output of `kcluster status` has these fields."""
+
+    url: str
+    state: str
+    """starting, running, stopped or failed."""
+    pid: int | None = None
+    rss: int = 0
+    """Bytes."""
+    cpu_ms: int = 0
+    starts: int = 0
+    since_ms: int = 0
+    """Wall clock time of the last change of `state`."""
+    last_end: str = ""
+
+
+class Description(msgspec.Struct, frozen=True, tag=True):
+    name: str
+    directory: str
+    supervisor_pid: int
+    phase: str
+    """starting, up or stopping."""
+    restart: str
+    options: dict[str, str]
+    processes: list[ProcessInfo]
+    started_ms: int = 0
+    """Wall clock time at which the supervisor started."""
+    cpu_ms: int = 0
+    rss_bytes: int = 0
+    events: dict[str, int] = {}
+    """The number of events of each kind since then."""
+    first_id: int = 1
+    """The first broker id of the cluster."""
+    faults: list[ActiveFault] = []
+    security: Security = Security()
+    registry: RegistryStatus | None = None
+
+
+class Moment(msgspec.Struct, frozen=True):
+    """When something happened to a process while a command was carried out."""
+
+    event: str
+    """signalled, died, started, ready, ..."""
+    id: int
+    incarnation: int
+    monotonic_ns: int
+    """Time by CLOCK_MONOTONIC, which all processes of a machine share."""
+
+
+class Recovery(msgspec.Struct, frozen=True):
+    """The progress of a starting broker that recovers its logs."""
+
+    id: int
+    done_bytes: int
+    total_bytes: int
+
+
+class Working(msgspec.Struct, frozen=True, tag=True):
+    """Sent to a client that waits for brokers to start, while these recover their logs. The
+    response to the command follows later with the same number."""
+
+    recoveries: list[Recovery]
+
+
+class Done(msgspec.Struct, frozen=True, tag=True):
+    ids: list[int]
+    """The processes that the command was about. After `Heal`, those that run again."""
+    moments: list[Moment] = []
+    faults: list[ActiveFault] = []
+    """The faults that the command has begun or ended."""
+
+
+class ClockAdvanced(msgspec.Struct, frozen=True, tag=True):
+    ahead_ms: int
+    """How far the clock is ahead of the real time now."""
+    events: list[ClusterEvent]
+    """What happened meanwhile."""
+    unfinished: list[int] = []
+    """The ids of brokers that were not done in time."""
+
+
+class NewEvents(msgspec.Struct, frozen=True, tag="Told"):
+    events: list[ClusterEvent]
+    """New events in their order, or none. When sequence numbers are missing before the first one,
+    the journal may have those events."""
+
+
+Response = Description | Done | Refused | ClockAdvanced | NewEvents | Working
+
+
+class NumberedRequest(msgspec.Struct, frozen=True, array_like=True):
+    number: int
+    command: Command
+
+
+class NumberedResponse(msgspec.Struct, frozen=True, array_like=True):
+    number: int
+    answer: Response

@@ -1,0 +1,358 @@
+"""The faults that users can set, as the commands and the processes of a cluster exchange them.
+
+    kcluster fault ...  --SetFault-->  supervisor  --SetFaults-->  the processes that carry it out
+
+Each kind of fault has a struct and a place in `Fault`. Its methods say which processes carry it out
+and how users see it; `world/faults.py` has what a process does with it.
+"""
+
+from __future__ import annotations
+
+import errno
+import re
+from collections.abc import Container, Iterable
+from typing import ClassVar, Final, TypeAlias
+
+import msgspec
+
+from kcluster.basics.model import COORDINATOR, SUPERVISOR, process_of_id
+from kcluster.errors import InvalidInput, UsageError
+from kcluster.wire.bus.request_fault import RequestFault
+
+COORDINATOR_NAMES: Final = ("coordinator", "controller")
+ALL: Final = "all"
+
+LINK_EXAMPLE: Final = "kcluster fault link 1-2"
+CLIENTS_EXAMPLE: Final = "kcluster fault clients 2"
+DISK_EXAMPLE: Final = "kcluster fault disk 2 --full"
+
+DISK_DELAY_MS_MAX: Final = 10_000
+"""A broker does nothing else while it writes. It would not even notice that the fault has ended."""
+
+REQUESTS: Final = "requests"
+RESPONSES: Final = "answers"
+"""Values of `ClientFault.only`."""
+
+
+class MessageFault(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind"):
+    """What may happen to messages on their way."""
+
+    stops_logs: ClassVar = False
+    """Whether it may stop logs, so that their brokers need a restart afterwards (INV-15)."""
+
+    drop: bool = False
+    delay_ms: int = 0
+    bytes_per_s: int = 0
+    """How much is transferred to each receiver. 0 for no limit."""
+    share: float = 1.0
+    """The share of messages that it affects, chosen at random. A rate holds for all of them."""
+
+    @property
+    def loses(self) -> bool:
+        """Whether the messages that it affects are lost on the bus."""
+        return self.drop
+
+    def _effects(self, noun: str, by: str = "by") -> list[str]:
+        """Texts for users. `noun` says what is affected, and `by` stands before the delay."""
+        which = self._which(noun)
+        found = [f"drops {which}"] if self.drop else []
+        if self.delay_ms:
+            found.append(f"delays {which} {by} {self.delay_ms:,} ms")
+        if self.bytes_per_s:
+            found.append(f"transfers {self.bytes_per_s:,} bytes/s")
+        return found
+
+    def _which(self, noun: str) -> str:
+        return f"all {noun}" if self.share == 1 else f"{100 * self.share:.6g}% of the {noun}"
+
+    def _problem(self, *, has_other: bool) -> str:
+        """Why it cannot be carried out; empty when it can. `has_other` says whether the fault also
+        does what this class does not know."""
+        has_other = bool(has_other or self.delay_ms or self.bytes_per_s)
+        if self.drop and has_other:
+            return "what is dropped cannot also be delayed or repeated"
+        if not 0 < self.share <= 1:
+            return "the share must be above 0% and at most 100%"
+        if min(self.delay_ms, self.bytes_per_s) < 0:
+            return "a delay or a rate cannot be negative"
+        return "" if self.drop or has_other else "it would have no effect"
+
+
+class LinkFault(MessageFault, frozen=True, tag="link"):
+    """Messages between the processes on the `left` and those on the `right` are lost, late or
+    repeated. The processes that send the messages carry it out."""
+
+    left: list[int]
+    """Broker ids, or COORDINATOR. An empty list stands for all processes that are not on the other
+    side."""
+    right: list[int]
+    """The same. At least one side is not empty."""
+    is_one_way: bool = False
+    """Whether only messages from the left to the right are affected."""
+    reorder: bool = False
+    """Whether each message is delayed for a random time up to `delay_ms`, so that later ones may
+    overtake it."""
+    repeat: bool = False
+    """Whether messages arrive twice."""
+
+    def affects(self, source: int, target: int) -> bool:
+        """Whether it affects messages from `source` to `target`. Those of the supervisor never
+        are."""
+        if SUPERVISOR in (source, target):
+            return False
+        return (self._is_left(source) and self._is_right(target)) or (
+            not self.is_one_way and self._is_right(source) and self._is_left(target)
+        )
+
+    def is_for(self, id: int) -> bool:
+        """Whether the process carries it out."""
+        return self._is_left(id) or (not self.is_one_way and self._is_right(id))
+
+    def _is_left(self, id: int) -> bool:
+        return id in self.left if self.left else id not in self.right
+
+    def _is_right(self, id: int) -> bool:
+        return id in self.right if self.right else id not in self.left
+
+    @property
+    def ids(self) -> list[int]:
+        """The processes that it names."""
+        return [*self.left, *self.right]
+
+    def of_processes(self, known: Container[int]) -> LinkFault:
+        """The same fault with bus addresses in place of ids as users give them."""
+        left, right = (
+            [process_of_id(id, known) for id in side] for side in (self.left, self.right)
+        )
+        return msgspec.structs.replace(self, left=left, right=right)
+
+    @property
+    def target(self) -> str:
+        """What it affects, as users write it: 1-2, 1>2 or 1,2/3. `parse_link` reads it."""
+        is_pair = max(len(self.left), len(self.right)) == 1
+        between = ">" if self.is_one_way else "-" if is_pair else "/"
+        return _side(self.left) + between + _side(self.right)
+
+    @property
+    def effect(self) -> str:
+        """What it does, for users."""
+        found = self._effects("messages", "by up to" if self.reorder else "by")
+        if self.reorder:
+            found.append("out of order")
+        if self.repeat:
+            found.append(f"repeats {self._which('messages')}")
+        return ", ".join(found)
+
+    def check(self) -> None:
+        """Raise UsageError when it has no effect, or effects that exclude each other."""
+        problem = self._problem(has_other=self.repeat)
+        if self.reorder and not self.delay_ms:
+            problem = "messages overtake each other only when they are delayed"
+        if problem:
+            raise InvalidInput("the link cannot have this fault", problem, LINK_EXAMPLE)
+
+
+class ClientFault(MessageFault, frozen=True, tag="clients"):
+    """Requests of clients and their responses are lost or late, or connections are closed in the
+    middle of a response. TCP loses nothing in between, so after a dropped request or response a
+    connection transfers nothing more until the fault ends."""
+
+    brokers: list[int]
+    """Empty for all brokers."""
+    only: str = ""
+    """"requests" or "answers" when it affects only these."""
+    close: bool = False
+
+    @property
+    def has_requests(self) -> bool:
+        return self.only != RESPONSES and not self.close
+
+    @property
+    def has_responses(self) -> bool:
+        return self.only != REQUESTS
+
+    @property
+    def loses(self) -> bool:
+        return self.drop or self.close
+
+    def is_for(self, id: int) -> bool:
+        return id in self.brokers if self.brokers else id != COORDINATOR
+
+    @property
+    def ids(self) -> list[int]:
+        return self.brokers
+
+    def of_processes(self, known: Container[int]) -> ClientFault:
+        return self
+
+    @property
+    def target(self) -> str:
+        return _side(self.brokers)
+
+    @property
+    def effect(self) -> str:
+        found = self._effects(self.only or "requests and answers")
+        if self.close:
+            found.append(f"closes connections in the middle of {self._which(RESPONSES)}")
+        return ", ".join(found)
+
+    def check(self) -> None:
+        problem = self._problem(has_other=self.close)
+        if self.close and (self.delay_ms or self.bytes_per_s):
+            problem = "what ends in the middle cannot also be late; use two faults"
+        if self.close and self.only == REQUESTS:
+            problem = "connections are closed in the middle of an answer, not of a request"
+        if self.only not in ("", REQUESTS, RESPONSES):
+            problem = f"it can affect only {REQUESTS} or only {RESPONSES}, not {self.only!r}"
+        if problem:
+            raise InvalidInput("clients cannot have this fault", problem, CLIENTS_EXAMPLE)
+
+
+class DiskFault(msgspec.Struct, frozen=True, tag="disk", tag_field="kind"):
+    """The disks of processes are full, slow or broken. Reading still works."""
+
+    stops_logs: ClassVar = True
+
+    brokers: list[int]
+    """Empty for all brokers. COORDINATOR stands for the coordinator."""
+    is_full: bool = False
+    errno: str = ""
+    """The name of the error with which each write and sync fails, such as EIO."""
+    delay_ms: int = 0
+    """By how much each write and sync takes longer."""
+    topic: str = ""
+    """The topic or the partition whose files are affected; empty for all files."""
+
+    def affects(self, path: str) -> bool:
+        """Whether it affects a file. The path is relative to the data directory."""
+        directory = path.partition("/")[0]
+        return self.topic in ("", directory, directory.rpartition("-")[0])
+
+    def is_for(self, id: int) -> bool:
+        return id in self.brokers if self.brokers else id != COORDINATOR
+
+    @property
+    def ids(self) -> list[int]:
+        return self.brokers
+
+    def of_processes(self, known: Container[int]) -> DiskFault:
+        ids = [process_of_id(id, known) for id in self.brokers]
+        return msgspec.structs.replace(self, brokers=ids)
+
+    @property
+    def target(self) -> str:
+        return _side(self.brokers)
+
+    @property
+    def effect(self) -> str:
+        found = ["has no free space"] if self.is_full else []
+        if self.errno:
+            found.append(f"fails with {self.errno}")
+        if self.delay_ms:
+            found.append(f"delays each write and sync by {self.delay_ms:,} ms")
+        return ", ".join(found) + (f", for files of {self.topic}" if self.topic else "")
+
+    def check(self) -> None:
+        problem = ""
+        if self.is_full and self.errno:
+            problem = "a full disk already fails, with ENOSPC"
+        elif self.errno and not isinstance(getattr(errno, self.errno, None), int):
+            problem = f"{self.errno!r} is no error of a disk; usual ones are EIO and EROFS"
+        elif not 0 <= self.delay_ms <= DISK_DELAY_MS_MAX:
+            problem = f"a write can take at most {DISK_DELAY_MS_MAX // 1000} s longer"
+        elif not (self.is_full or self.errno or self.delay_ms):
+            problem = "it needs one of --full, --slow and --error"
+        if problem:
+            raise InvalidInput("the disk cannot have this fault", problem, DISK_EXAMPLE)
+
+
+Fault: TypeAlias = LinkFault | ClientFault | RequestFault | DiskFault
+"""A fault of any kind."""
+
+
+class SetFaults(msgspec.Struct, frozen=True, tag=True):
+    """Supervisor to any process: all faults that it has to carry out from now on. The response is
+    `FaultsSet`."""
+
+    revision: int
+    """Rises with each change of the cluster's faults."""
+    faults: dict[int, Fault]
+    """By number. The number of a fault never changes, and is not used again."""
+
+
+class FaultsSet(msgspec.Struct, frozen=True, tag=True):
+    """Process to supervisor: the response to the `SetFaults` with this revision."""
+
+    revision: int
+
+
+class FaultStruck(msgspec.Struct, frozen=True, tag=True):
+    """Broker to supervisor: one more request has met a fault that ends after some requests."""
+
+    number: int
+
+
+class ActiveFault(msgspec.Struct, frozen=True):
+    """An active fault as users see it. It has no struct of one kind, so that programs can show
+    kinds that they do not know."""
+
+    number: int
+    kind: str
+    """link, clients, request or disk."""
+    target: str
+    effect: str
+    since_ms: int
+    """Wall clock."""
+    ends_ms: int | None = None
+    """Wall clock. None when it stays until it is healed."""
+
+    @property
+    def text(self) -> str:
+        return f"{self.kind} {self.target}: {self.effect}"
+
+
+# --- links as users write them --------------------------------------------------------------
+
+_LINK: Final = re.compile(r"(.+?)(<?->|>|/|-)(.+)")
+
+
+def parse_link(text: str) -> LinkFault:
+    """Read `1-2`, `1>2`, `1,2/3`, `3-coordinator` or `2-all`, as a fault without an effect. Raises
+    UsageError for any other text."""
+    plain = re.sub(r"broker-|\s", "", text.lower())
+    found = _LINK.fullmatch(plain)
+    if found is None:
+        raise _not_a_link(text, "it needs two sides, such as 1-2 or 1,2/3")
+    left, right = (_ids(side, text) for side in (found[1], found[3]))
+    if not left and not right:
+        raise _not_a_link(text, "only one side can be `all`")
+    if both := sorted(set(left) & set(right)):
+        raise _not_a_link(text, f"{_side(both)} is on both sides")
+    return LinkFault(left, right, is_one_way=found[2] in ("->", ">"))
+
+
+def parse_disks(text: str) -> DiskFault:
+    """Read the `target` of a `DiskFault`, as a fault without an effect."""
+    return DiskFault(_ids(text, text))
+
+
+def _ids(side: str, text: str) -> list[int]:
+    if side == ALL:
+        return []
+    ids = []
+    for word in side.split(","):
+        if word in COORDINATOR_NAMES:
+            ids.append(COORDINATOR)
+        elif word.isascii() and word.isdigit() and len(word) < 10:
+            ids.append(int(word))
+        else:
+            raise _not_a_link(text, f"{word!r} is neither a broker id nor `coordinator` or `all`")
+    return list(dict.fromkeys(ids))
+
+
+def _not_a_link(text: str, why: str) -> UsageError:
+    return InvalidInput(f"{text!r} is not a link", why, LINK_EXAMPLE)
+
+
+def _side(ids: Iterable[int]) -> str:
+    return ",".join("coordinator" if id == COORDINATOR else str(id) for id in ids) or ALL

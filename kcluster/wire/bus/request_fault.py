@@ -1,0 +1,116 @@
+"""The fault that makes brokers respond to requests with an error, late, or not at all."""
+
+from __future__ import annotations
+
+from collections.abc import Container
+from typing import ClassVar, Final
+
+import msgspec
+
+from kcluster.basics.model import COORDINATOR
+from kcluster.errors import ErrorCode, InvalidInput
+
+EXAMPLE: Final = "kcluster fault request --api Produce --error NOT_LEADER_OR_FOLLOWER"
+DELAY_MAX_MS: Final = 3_600_000
+
+
+class RequestFault(msgspec.Struct, frozen=True, kw_only=True, tag="request", tag_field="kind"):
+    """Some of the requests of clients fail. The brokers that receive them carry it out."""
+
+    stops_logs: ClassVar = False
+
+    brokers: list[int] = []
+    """Empty for all brokers."""
+    api: int | None = None
+    """The key of an API. None for all but ApiVersions, which clients send first."""
+    topic: str = ""
+    """Only for this topic. Empty for all requests, also those without topics."""
+    client_id: str | None = None
+    """Only for clients with this id."""
+    error: int = 0
+    """The error code in the response; 0 for none."""
+    delay_ms: int = 0
+    no_answer: bool = False
+    close: bool = False
+    """Whether the connection is closed in place of a response."""
+    after: bool = False
+    """Whether the request takes effect first."""
+    first: int = 1
+    """The fault begins with this one of the matching requests, counted from 1 by each broker."""
+    times: int = 0
+    """After how many requests it ends; 0 for no end."""
+    share: float = 1.0
+    """The share of matching requests that fail, chosen at random."""
+
+    def is_for(self, id: int) -> bool:
+        return id in self.brokers if self.brokers else id != COORDINATOR
+
+    @property
+    def ids(self) -> list[int]:
+        return self.brokers
+
+    def of_processes(self, known: Container[int]) -> RequestFault:
+        return self
+
+    @property
+    def target(self) -> str:
+        """What it affects, for users."""
+        from kcluster.wire.apis import APIS  # noqa: PLC0415 - rarely needed
+
+        found = ["all APIs" if self.api is None else APIS[self.api].name]
+        if self.topic:
+            found.append(f"of topic {self.topic}")
+        if self.client_id is not None:
+            found.append(f"from client {self.client_id}")
+        if self.brokers:
+            found.append("at broker " + ",".join(map(str, self.brokers)))
+        return " ".join(found)
+
+    @property
+    def effect(self) -> str:
+        """What it does, for users."""
+        if self.close:
+            what = "closes the connection"
+        elif self.no_answer:
+            what = "sends no answer"
+        elif self.error:
+            what = f"answers {ErrorCode(self.error).name}"
+        else:
+            what = "answers"
+        if self.delay_ms:
+            what += f" {self.delay_ms:,} ms late"
+        if self.after:
+            what += ", after the request took effect"
+        if self.share < 1:
+            what += f", for {100 * self.share:.6g}% of the requests"
+        if self.first > 1:
+            what += f", from request {self.first:,} on"
+        if self.times:
+            what += f", {self.times:,} times" if self.times > 1 else ", once"
+        return what
+
+    def check(self) -> None:
+        """Raise UsageError when it has no effect, or effects that exclude each other."""
+        from kcluster.wire.apis import APIS  # noqa: PLC0415 - rarely needed
+        from kcluster.wire.error_responses import has_topics  # noqa: PLC0415 - rarely needed
+
+        ends = [self.error != 0, self.no_answer, self.close]
+        problem = ""
+        if self.api is not None and self.api not in APIS:
+            problem = f"kcluster has no API with key {self.api}"
+        elif self.error not in set(ErrorCode):
+            problem = f"Kafka has no error with code {self.error}"
+        elif sum(ends) > 1:
+            problem = "an answer is either an error, or missing, or a closed connection"
+        elif not any(ends) and not self.delay_ms:
+            problem = "it would have no effect: it needs an error, a delay, or no answer"
+        elif not 0 <= self.delay_ms <= DELAY_MAX_MS:
+            problem = "a delay is between 0 and 1 hour"
+        elif not 0 < self.share <= 1:
+            problem = "the share must be above 0% and at most 100%"
+        elif self.first < 1 or self.times < 0:
+            problem = "requests are counted from 1 on"
+        elif self.topic and self.api is not None and not has_topics(APIS[self.api].request):
+            problem = f"{APIS[self.api].name} requests name no topics"
+        if problem:
+            raise InvalidInput("requests cannot have this fault", problem, EXAMPLE)

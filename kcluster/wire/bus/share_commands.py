@@ -1,0 +1,74 @@
+"""What brokers ask of the share coordinator, which stores the state of share-partitions.
+
+    group coordinator                   Initialize, Delete, Describe
+    leader of the data partition        Read, Write
+
+A list of commands is the payload of `bus.ShareRequest`, and a list of as many results that of
+`bus.ShareResponse`. They replace Kafka's APIs 83 to 87. A command may arrive late or twice.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+import msgspec
+
+from kcluster.basics.model import TopicId
+from kcluster.wire.records.share_state_records import ShareSnapshotValue
+
+
+class ShareKey(NamedTuple):
+    """A share-partition: one partition as one share group reads it."""
+
+    group: str
+    topic_id: TopicId
+    partition: int
+
+
+Decision = tuple[int, int]
+"""(leader epoch, log end offset) of the group's coordinator. Later decisions are greater."""
+
+
+class _Command(msgspec.Struct, frozen=True, tag=True, array_like=True):
+    key: ShareKey
+
+
+class Initialize(_Command, frozen=True):
+    """Create the state, unless it exists. Leaders that have read it before are fenced."""
+
+    decision: Decision
+    start_offset: int
+    is_reset: bool
+    """Whether a state that exists is replaced."""
+
+
+class Delete(_Command, frozen=True):
+    decision: Decision
+
+
+class Describe(_Command, frozen=True):
+    """Return the state."""
+
+
+class Read(_Command, frozen=True):
+    """Return the state, and fence leaders of lower epochs."""
+
+    leader_epoch: int
+
+
+class Write(_Command, frozen=True):
+    snapshot: ShareSnapshotValue
+
+
+Command = Initialize | Delete | Describe | Read | Write
+
+
+class Result(msgspec.Struct, frozen=True, array_like=True):
+    error: int
+    snapshot: ShareSnapshotValue | None = None
+    """The result of `Describe` and `Read`."""
+
+
+encode: Final = msgspec.msgpack.Encoder().encode
+decode_commands: Final = msgspec.msgpack.Decoder(list[Command]).decode
+decode_results: Final = msgspec.msgpack.Decoder(list[Result]).decode

@@ -1,0 +1,278 @@
+"""Puts an error into the response to any request, for each thing that the request names.
+
+Requests and responses of one API name the same things in lists of the same shape, so the functions
+here need no code for each API:
+
+    OffsetCommitRequest   topics[name, partitions[partition_index, committed_offset, ...]]
+    OffsetCommitResponse  topics[name, partitions[partition_index, error_code]]
+
+Kafka has a method for each API instead (`AbstractRequest.getErrorResponse`).
+"""
+
+from __future__ import annotations
+
+import copy
+import functools
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, Final, TypeVar
+
+from kcluster.wire.apis import ADD_PARTITIONS_TO_TXN, APIS, FETCH, METADATA
+from kcluster.wire.codec.message import Message, Struct
+from kcluster.wire.codec.plan import fields_of
+from kcluster.wire.codec.types import HIGHEST
+
+IsSelected = Callable[[Struct], bool]
+"""Whether an error is meant for this topic of a request or a response."""
+
+S = TypeVar("S", bound=Struct)
+M = TypeVar("M", bound=Message)
+
+_NAMES: Final = (
+    "name", "topic", "topic_name", "group_id", "transactional_id", "resource_name", "key",
+)  # fmt: skip
+"""The fields with the name of a topic, a group or whatever an element of a list is about."""
+
+_ERRORS: Final = ("error_code", "partition_error_code", "acknowledge_error_code")
+
+_SAME: Final = {
+    "partition_index": "partition", "partition_id": "partition", "index": "partition",
+    "name": "topic", "topic_name": "topic", "user": "topic",
+}  # fmt: skip
+"""One name for fields that requests and responses name differently."""
+
+_BESIDE_AN_ERROR: Final[dict[str, Any]] = {
+    "base_offset": -1, "log_append_time_ms": -1, "log_start_offset": -1, "high_watermark": -1,
+    "last_stable_offset": -1, "records": b"", "num_partitions": -1, "replication_factor": -1,
+    "node_id": -1, "port": -1, "producer_epoch": -1, "committed_offset": -1, "low_watermark": -1,
+    "timestamp": -1, "offset": -1, "leader_epoch": -1, "end_offset": -1, "start_offset": -1,
+}  # fmt: skip
+"""The values of fields that have no result, where they differ from the defaults, or where requests
+have a field of the same name."""
+
+_ONLY_IN_PARTS: Final = frozenset({FETCH, METADATA, ADD_PARTITIONS_TO_TXN})
+"""APIs whose responses have an error code of their own for other things, such as fetch sessions."""
+
+
+def refusal(
+    api_key: int, request: Message, error: int, why: str | None = None, version: int = HIGHEST
+) -> Message:
+    """The response to a request that was not carried out. `why` is for responses that have room for
+    a message. `version` is that of the request; without it, the latest."""
+    response: Message = _error_response(APIS[api_key].response, request, error, why, version)
+    if api_key in _ONLY_IN_PARTS:
+        response.error_code = 0  # type: ignore[attr-defined]
+    return response
+
+
+def _error_response(cls: Any, asked: Any, error: int, why: str | None, version: int) -> Any:
+    """An instance of a class of responses, about what `asked` names. `asked` is a part of the
+    request, or a plain value if the request has a list of names or numbers."""
+    response = cls()
+    known = {}
+    # Only elements of lists have the names of what they are about.
+    if isinstance(asked, Struct) and not issubclass(cls, Message):
+        known = {_SAME.get(name, name): getattr(asked, name) for name in asked.__struct_fields__}
+    for field in fields_of(cls):
+        name = field.name
+        value: Any
+        if name in _ERRORS:
+            value = error
+        elif field.is_array and _has_error(field.type):
+            named = _named(field.type, asked)
+            value = [_error_response(field.type, each, error, why, version) for each in named]
+        elif name == "error_message":
+            value = why
+        elif name in _BESIDE_AN_ERROR:
+            value = _BESIDE_AN_ERROR[name]
+        elif not field.is_array or name == "entity":
+            value = known.get(_SAME.get(name, name))
+            if not known and type(asked) is type(field.default):
+                value, asked = asked, None
+        else:
+            continue
+        if value is not None or (version in field.nullable and _SAME.get(name, name) in known):
+            setattr(response, name, value)
+    return response
+
+
+def _named(cls: Any, asked: Any) -> list[Any]:
+    """What the request names in lists whose elements have responses of this class."""
+    if not isinstance(asked, Struct):
+        return []
+    lists = [field for field in fields_of(type(asked)) if field.is_array]
+    found: list[Any] = []
+    for field in lists:
+        is_plain = not isinstance(field.type, type)
+        if is_plain or not _names(cls) or _names(field.type) & _names(cls):
+            found += getattr(asked, field.name) or ()
+    # AlterReplicaLogDirs names topics within directories, and gets a response for each topic.
+    return found or [
+        each
+        for field in lists
+        for thing in getattr(asked, field.name) or ()
+        for each in _named(cls, thing)
+        if isinstance(each, Struct)
+    ]
+
+
+def put_error(
+    api_key: int, response: Message, error: int, is_selected: IsSelected | None = None
+) -> None:
+    """Replace the results in a response by an error: all of them, or those of the topics that are
+    meant."""
+    _put(response, error, is_selected)
+    if api_key in _ONLY_IN_PARTS:
+        response.error_code = 0  # type: ignore[attr-defined]
+
+
+def _put(response: Struct, error: int, is_selected: IsSelected | None) -> None:
+    if is_selected is not None and _is_topic(type(response)):
+        if not is_selected(response):
+            return
+        is_selected = None
+    for field in fields_of(type(response)):
+        if field.is_array:
+            if _has_error(field.type):
+                for each in getattr(response, field.name) or ():
+                    _put(each, error, is_selected)
+        elif is_selected is None:
+            if field.name in _ERRORS:
+                setattr(response, field.name, error)
+            elif field.name in _BESIDE_AN_ERROR:
+                setattr(response, field.name, _BESIDE_AN_ERROR[field.name])
+
+
+def topics_of(request: Struct) -> Iterator[Struct]:
+    """All topics that a request names."""
+    for field in fields_of(type(request)):
+        if field.is_array and isinstance(field.type, type):
+            for each in getattr(request, field.name) or ():
+                if _is_topic(field.type):
+                    yield each
+                else:
+                    yield from topics_of(each)
+
+
+def has_topics(cls: type[Struct]) -> bool:
+    """Whether requests of this class can name topics."""
+    return any(
+        _is_topic(field.type) or has_topics(field.type)
+        for field in fields_of(cls)
+        if field.is_array and isinstance(field.type, type)
+    )
+
+
+def divide(request: Message, is_selected: IsSelected) -> tuple[Message, Message | None]:
+    """Two requests in place of one: for the topics that are meant, and for the others. The second
+    is None when there are no others, or when the request names topics only within other things."""
+    selected, others = request, request
+    has_others = False
+    for field in fields_of(type(request)):
+        if field.is_array and isinstance(field.type, type) and _is_topic(field.type):
+            selected, _ = split(selected, field.name, is_selected)
+            _, others = split(others, field.name, is_selected)
+            has_others = has_others or bool(getattr(others, field.name))
+    return selected, others if has_others else None
+
+
+def split(named: S, path: str, is_selected: Callable[[Any], bool]) -> tuple[S, S]:
+    """Two copies of a struct. One list in the first copy has only the things that are meant, and in
+    the second one only the others.
+
+    `path` is the name of the list. For lists within the elements of another one, it is
+    `groups.topics`, and then the first copy has only those groups in which something is meant. A
+    list that is null stays so in the second copy."""
+    name, _, inner = path.partition(".")
+    selected, others = copy.copy(named), copy.copy(named)
+    things = getattr(named, name)
+    if inner:
+        parts = [split(thing, inner, is_selected) for thing in things]
+        setattr(selected, name, [part for part, _ in parts if getattr(part, inner)])
+        setattr(others, name, [rest for _, rest in parts])
+    elif things is None:
+        setattr(selected, name, [])
+    else:
+        marked = [(thing, is_selected(thing)) for thing in things]
+        setattr(selected, name, [thing for thing, is_one in marked if is_one])
+        setattr(others, name, [thing for thing, is_one in marked if not is_one])
+    return selected, others
+
+
+def things_in(named: Struct, path: str) -> list[Any]:
+    """The elements of the lists that `split` divides. A list that is null has none."""
+    name, _, inner = path.partition(".")
+    things = getattr(named, name) or []
+    return [each for thing in things for each in things_in(thing, inner)] if inner else things
+
+
+def join(response: Message, more: Message) -> None:
+    """Add the responses in `more` to those in `response`."""
+    for field in fields_of(type(response)):
+        if field.is_array and _has_error(field.type):
+            responses = [*getattr(response, field.name), *getattr(more, field.name)]
+            setattr(response, field.name, responses)
+
+
+def places_in(request: Message) -> dict[str | bytes, int]:
+    """In which order a request names things, for `arrange`."""
+    places: dict[str | bytes, int] = {}
+    for field in fields_of(type(request)):
+        for place, thing in enumerate((field.is_array and getattr(request, field.name)) or ()):
+            for key in _keys(thing):
+                places.setdefault(key, place)
+    return places
+
+
+def arrange(response: M, places: Mapping[str | bytes, int]) -> M:
+    """Put the responses in a response into the order in which the request names the things that
+    they are about."""
+
+    def place(result: Any) -> int:
+        return min((places[key] for key in _keys(result) if key in places), default=len(places))
+
+    for field in fields_of(type(response)):
+        if field.is_array and _has_error(field.type):
+            setattr(response, field.name, sorted(getattr(response, field.name), key=place))
+    return response
+
+
+def _keys(thing: Any) -> list[str | bytes]:
+    """The name of a thing, and its topic id, if it has them."""
+    return [key for key in (name_of(thing), getattr(thing, "topic_id", b"")) if key and any(key)]
+
+
+def name_of(thing: Any) -> str:
+    """The name of what a request or a response is about in one element of a list. It is empty for a
+    topic that only has an id."""
+    if isinstance(thing, str):
+        return thing
+    for field in _NAMES:
+        name: str = getattr(thing, field, "")
+        if name:
+            return name
+    return ""
+
+
+@functools.cache
+def _names(cls: Any) -> frozenset[str]:
+    """The fields that say what a struct is about. A response has none if it only says what became
+    of the thing at the same place in the request."""
+    names = frozenset(_SAME.get(name, name) for name in cls.__struct_fields__)
+    return names - {"error_code", "error_message", "matching_acls"}
+
+
+@functools.cache
+def _is_topic(cls: type[Struct]) -> bool:
+    """Whether structs of this class stand for a topic."""
+    names = cls.__struct_fields__
+    has_name = "name" in names and "Topic" in cls.__name__
+    return has_name or not {"topic", "topic_name", "topic_id"}.isdisjoint(names)
+
+
+@functools.cache
+def _has_error(cls: Any) -> bool:
+    """Whether structs of this class, or those in them, have an error code."""
+    return isinstance(cls, type) and any(
+        field.name in _ERRORS or (field.is_array and _has_error(field.type))
+        for field in fields_of(cls)
+    )

@@ -1,0 +1,149 @@
+"""The records of `__consumer_offsets`, which store consumer groups, in Kafka's format.
+
+    key     INT16 record type | OffsetCommitKey (types 0 and 1) or GroupMetadataKey (type 2)
+    value   INT16 version     | OffsetCommitValue or GroupMetadataValue; null is a tombstone
+
+All versions can be read. Values are written in version 3, which every Kafka since 2.3 can read. An
+offset with its own expiry time is written in version 1, because later versions do not have that
+field. `consumer_group_records` has the types 3 to 8 and 16, and `share_group_records` those from 10
+to 15. Others belong to group protocols that kcluster does not support.
+
+Sources: `GroupMetadataValue`, `OffsetCommitValue` of Kafka's group coordinator; KIP-848, KIP-915.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Annotated, ClassVar, Final, TypeAlias
+
+from kcluster.errors import CorruptLogError, RemoteProtocolError
+from kcluster.wire.codec.message import decode, encode
+from kcluster.wire.codec.plan import Message, Struct, valid_versions
+from kcluster.wire.codec.types import ZERO_UUID, Bytes, Int32, Int64, String, Uuid, versions
+from kcluster.wire.records import consumer_group_records as consumer
+from kcluster.wire.records.batches import Record
+
+if TYPE_CHECKING:
+    from kcluster.wire.records import share_group_records as share
+
+SHARE_TYPES: Final = range(10, 16)
+_PREFIX: Final = struct.Struct(">h")
+_LEGACY_OFFSET_COMMIT: Final = 0
+VALUE_VERSION: Final = 3
+EXPIRING_VERSION: Final = 1
+
+
+class OffsetCommitKey(Message):
+    KEY: ClassVar[int] = 1
+
+    group: Annotated[String, versions("0")] = ""
+    topic: Annotated[String, versions("0")] = ""
+    partition: Annotated[Int32, versions("0")] = 0
+
+
+class OffsetCommitValue(Message):
+    VERSIONS: ClassVar[str] = "0-4"
+    FLEXIBLE: ClassVar[str] = "4+"
+
+    offset: Annotated[Int64, versions("0+")] = 0
+    leader_epoch: Annotated[Int32, versions("3+")] = -1
+    metadata: Annotated[String, versions("0+")] = ""
+    commit_timestamp: Annotated[Int64, versions("0+")] = 0
+    """In ms since 1970."""
+    expire_timestamp: Annotated[Int64, versions("1")] = -1
+    topic_id: Annotated[Uuid, versions("4+", tag=0, tagged="4+")] = ZERO_UUID
+
+
+class GroupMetadataKey(Message):
+    KEY: ClassVar[int] = 2
+
+    group: Annotated[String, versions("0")] = ""
+
+
+class MemberMetadata(Struct):
+    member_id: Annotated[String, versions("0+")] = ""
+    group_instance_id: Annotated[String | None, versions("3+", nullable="3+")] = None
+    client_id: Annotated[String, versions("0+")] = ""
+    client_host: Annotated[String, versions("0+")] = ""
+    rebalance_timeout: Annotated[Int32, versions("1+")] = -1
+    """In ms, like `session_timeout`."""
+    session_timeout: Annotated[Int32, versions("0+")] = 0
+    subscription: Annotated[Bytes, versions("0+")] = b""
+    assignment: Annotated[Bytes, versions("0+")] = b""
+
+
+class GroupMetadataValue(Message):
+    VERSIONS: ClassVar[str] = "0-4"
+    FLEXIBLE: ClassVar[str] = "4+"
+
+    protocol_type: Annotated[String, versions("0+")] = ""
+    generation: Annotated[Int32, versions("0+")] = 0
+    protocol: Annotated[String | None, versions("0+", nullable="0+")] = ""
+    leader: Annotated[String | None, versions("0+", nullable="0+")] = ""
+    current_state_timestamp: Annotated[Int64, versions("2+")] = -1
+    """Time of the last change of state, in ms since 1970."""
+    members: Annotated[list[MemberMetadata], versions("0+")] = []
+
+
+Key: TypeAlias = "OffsetCommitKey | GroupMetadataKey | consumer.Key | share.Key"
+Value: TypeAlias = "OffsetCommitValue | GroupMetadataValue | consumer.Value | share.Value"
+
+_KEYS: Final[dict[int, type[Key]]] = {
+    _LEGACY_OFFSET_COMMIT: OffsetCommitKey,
+    OffsetCommitKey.KEY: OffsetCommitKey,
+    GroupMetadataKey.KEY: GroupMetadataKey,
+    **{key.KEY: key for key, _ in consumer.KINDS},
+}
+_KINDS: Final[tuple[tuple[type[Key], type[Value]], ...]] = (
+    (OffsetCommitKey, OffsetCommitValue),
+    (GroupMetadataKey, GroupMetadataValue),
+    *consumer.KINDS,
+)
+_VALUES: Final[dict[type[Key], type[Value]]] = dict(_KINDS)
+
+
+def encode_key(key: Key) -> bytes:
+    return _PREFIX.pack(key.KEY) + encode(key, 0)
+
+
+def encode_value(value: Value) -> bytes:
+    """Encode a value, with the version that the module's docstring explains."""
+    version = min(VALUE_VERSION, valid_versions(type(value)).high)
+    if isinstance(value, OffsetCommitValue) and value.expire_timestamp >= 0:
+        version = EXPIRING_VERSION
+    return _PREFIX.pack(version) + encode(value, version)
+
+
+def encoded(entries: Iterable[tuple[Key, Value | None]], wall_ms: int) -> list[Record]:
+    """The records of these keys and values. A value of None makes a tombstone."""
+    return [
+        Record(None if value is None else encode_value(value), encode_key(key), timestamp=wall_ms)
+        for key, value in entries
+    ]
+
+
+def decode_key(data: bytes) -> Key | None:
+    """Decode a key. Returns None for an unknown record type. Raises CorruptLogError."""
+    try:
+        [kind] = _PREFIX.unpack_from(data)
+        if kind not in _KEYS and kind in SHARE_TYPES:
+            from kcluster.wire.records.share_group_records import KINDS  # noqa: PLC0415 - rarely needed
+
+            _KEYS.update((key.KEY, key) for key, _ in KINDS)
+            _VALUES.update(KINDS)
+        cls = _KEYS.get(kind)
+        return None if cls is None else decode(cls, data, 0, _PREFIX.size)
+    except (struct.error, RemoteProtocolError) as error:
+        raise CorruptLogError(f"a group record's key: {error}") from None
+
+
+def decode_value(key: Key, data: bytes) -> Value:
+    """Decode the value of a record with this key. Raises CorruptLogError."""
+    cls = _VALUES[type(key)]
+    try:
+        [version] = _PREFIX.unpack_from(data)
+        # Later versions only add tagged fields, which the decoder skips (KIP-915).
+        return decode(cls, data, min(version, valid_versions(cls).high), _PREFIX.size)
+    except (struct.error, RemoteProtocolError) as error:
+        raise CorruptLogError(f"a group record's value: {error}") from None

@@ -1,0 +1,196 @@
+"""Finds the last record of each key in a compacted log, even if compaction has not run yet.
+
+Most records of `__consumer_offsets` are committed offsets that later ones have replaced. A new
+group coordinator has to read all of them before it can serve. So this loop is fast: it creates no
+object for each record, and does not decode values. It takes 1.5 us for a batch with one record;
+`read_records` takes 5.
+
+The records of a transaction count when its marker follows, but only for keys that have no later
+record (KAFKA-5247). An aborted transaction has no effect.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from typing import Final
+
+from kcluster.wire.records.batches import (
+    CONTROL,
+    HEADER_BYTES,
+    LENGTH_OVERHEAD,
+    MAGIC,
+    NULL_LENGTH,
+    TRANSACTIONAL,
+    read_header,
+    read_records,
+)
+from kcluster.wire.records.markers import Marker, build_marker, read_marker
+
+Latest = dict[bytes, tuple[int, bytes]]
+"""{key: (offset, value)}. Deleted keys are left out."""
+
+_HEAD: Final = struct.Struct(">qi4xb4xh20xq6xi")
+"""Fields of a batch header: base offset, length, magic, attributes, producer id, record count."""
+
+_START: Final = struct.Struct("6B")
+"""The first bytes of a record: its size in one or two bytes, then attributes, timestamp delta,
+offset delta and length of the key in one byte each."""
+
+_MARKER: Final = TRANSACTIONAL | CONTROL
+"""The attributes of a batch with a marker."""
+
+_COMMIT, _ABORT = (
+    bytes(build_marker(Marker(is_commit, 0), 0, 0, 0)[HEADER_BYTES : HEADER_BYTES + 9])
+    for is_commit in (True, False)
+)
+"""How the record of a marker begins: up to the end of its key."""
+
+_TWO_BYTES: Final = 1 << 14
+"""Varints of at most two bytes are below this number."""
+
+
+class LatestRecords:
+    def __init__(self) -> None:
+        self.committed: Latest = {}
+        """In the order of offsets, except for the records of transactions."""
+        self.open: dict[int, Latest] = {}
+        """The records of transactions that have no marker yet, by producer id."""
+
+    def __iter__(self) -> Iterator[tuple[bytes, bytes, int, int]]:
+        """(key, value, offset, producer id) of each record. The producer id is -1, except for those
+        of open transactions, which come last."""
+        for key, (offset, value) in self.committed.items():
+            yield key, value, offset, -1
+        for producer_id, records in self.open.items():
+            for key, (offset, value) in records.items():
+                yield key, value, offset, producer_id
+
+    def take(self, data: bytes, first_offset: int) -> None:
+        """Add the records in `data`, which consists of whole batches.
+
+        The first batch contains `first_offset`; its records before that are ignored, and so are
+        records without a key. Raises RemoteProtocolError for a damaged batch."""
+        position, end = 0, len(data)
+        while position < end:
+            if position or read_header(data).base_offset >= first_offset:
+                position = self._take_plain(data, position)
+                if position == end:
+                    return
+            header = read_header(data, position)
+            if header.is_control:
+                marker = read_marker(data[position : position + header.size])
+                if marker is not None:
+                    self._end_transaction(header.producer_id, is_commit=marker.is_commit)
+            else:
+                is_transactional = header.attributes & TRANSACTIONAL
+                latest = self._of(header.producer_id) if is_transactional else self.committed
+                for record in read_records(data, position):
+                    if record.key is not None and record.offset >= first_offset:
+                        if record.value is None:
+                            self._delete(record.key)
+                        else:
+                            latest.pop(record.key, None)
+                            latest[record.key] = record.offset, record.value
+            position += header.size
+
+    def _of(self, producer_id: int) -> Latest:
+        return self.open.setdefault(producer_id, {})
+
+    def _delete(self, key: bytes) -> None:
+        """A deletion also removes the key from open transactions."""
+        self.committed.pop(key, None)
+        for records in self.open.values():
+            records.pop(key, None)
+
+    def _end_transaction(self, producer_id: int, *, is_commit: bool) -> None:
+        records = self.open.pop(producer_id, {})
+        if is_commit:
+            committed = self.committed
+            for key, (offset, value) in records.items():
+                if key not in committed or committed[key][0] < offset:
+                    committed[key] = offset, value
+
+    def _take_plain(self, data: bytes, position: int) -> int:
+        """Read batches as coordinators write them: uncompressed, with small records that have the
+        same timestamp and no headers.
+
+        Returns the position of the first batch of another kind, or the end. Some records of that
+        batch may have been added, which does no harm, because the caller reads them again.
+
+        The numbers in a record are varints: the highest bit of a byte says whether another byte
+        follows. They are in zigzag encoding: a number that is not negative is doubled, so `>> 1`
+        restores it, and an odd number stands for a negative one."""
+        end = len(data)
+        read_head, read_start = _HEAD.unpack_from, _START.unpack_from
+        try:
+            while position < end:
+                base_offset, length, magic, attributes, producer_id, count = read_head(
+                    data, position
+                )
+                if magic != MAGIC:
+                    return position
+                at = position + HEADER_BYTES
+                if attributes == _MARKER:
+                    begins = data[at : at + len(_COMMIT)]
+                    if begins not in (_COMMIT, _ABORT):
+                        return position
+                    self._end_transaction(producer_id, is_commit=begins == _COMMIT)
+                    position += LENGTH_OVERHEAD + length
+                    continue
+                if attributes & ~TRANSACTIONAL:
+                    return position
+                latest = self._of(producer_id) if attributes else self.committed
+                pop = latest.pop
+                for _ in range(count):
+                    size, attributes, timestamp, delta, key_size, following = read_start(data, at)
+                    if size < 0x80:
+                        at += 5
+                    else:
+                        attributes, timestamp, delta, key_size = (
+                            timestamp,
+                            delta,
+                            key_size,
+                            following,
+                        )
+                        at += 6
+                    if key_size > 0x7F:
+                        key_size = key_size & 0x7F | data[at] << 7
+                        at += 1
+                    begin = at
+                    at += key_size >> 1
+                    key = data[begin:at]
+                    size = data[at]
+                    at += 1
+                    value = None
+                    if size == NULL_LENGTH:
+                        size = 0
+                    else:
+                        if size > 0x7F:
+                            size = size & 0x7F | data[at] << 7
+                            at += 1
+                        begin = at
+                        at += size >> 1
+                        value = data[begin:at]
+                    # `data[at]` is the number of headers.
+                    if (
+                        attributes
+                        or timestamp
+                        or delta & 0x81
+                        or (key_size | size) & 1
+                        or key_size | size >= _TWO_BYTES
+                        or data[at]
+                    ):
+                        return position
+                    at += 1
+                    if value is None:
+                        self._delete(key)
+                    else:
+                        pop(key, None)
+                        latest[key] = base_offset + (delta >> 1), value
+                if at != position + LENGTH_OVERHEAD + length:
+                    return position
+                position = at
+        except (IndexError, struct.error):
+            pass
+        return position

@@ -1,0 +1,204 @@
+"""Finds the records of a batch that contain a text, for `consume --grep` and the TUI.
+
+Decoding takes most of a reader's time, so a search decodes as little as it can:
+
+1. It looks for the text in the decompressed bytes of the batch. Most batches end here.
+2. It goes from record to record by their lengths, and keeps those in which the text was found.
+3. It decodes these and looks at their fields, because the text may have been a part of a length or
+   an offset, or have reached from one field into the next.
+
+The stored bytes of a key or value with a schema lack most of the text that is shown for it. So a
+search that has a decoder decodes all records of the batches in which a record names a schema.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+from kcluster.errors import RemoteProtocolError
+from kcluster.wire.codec import varint
+from kcluster.wire.records.batches import Buffer, Record, packed_records, read_part
+from kcluster.wire.records.piecewise import record_parts
+from kcluster.wire.records.schema_ids import may_name_schema
+
+Finder = Callable[[bytes, int], int]
+"""Returns the first position of a text in these bytes from this position on, or -1."""
+
+Decode = Callable[[Record], list[bytes]]
+"""Returns the JSON of the key and the value of a record, for those that have a schema."""
+
+BACKSLASH: Final = ord("\\")
+FEW_BACKSLASHES: Final = 16
+"""Most batches have this byte in some length or offset. So many are looked at one by one, which
+saves the 0.3 ns for each byte that a search for a pattern takes."""
+
+SHORT_ESCAPES: Final = dict(zip('"\\/\b\f\n\r\t', '"\\/bfnrt', strict=True))
+"""The letters after the backslash for these characters in JSON (RFC 8259, section 7)."""
+
+
+class Search:
+    """A record matches if each of the texts is in its key, its value, or the name or value of one
+    of its headers. Texts are compared as UTF-8. A character also matches its escapes in JSON, which
+    many producers write in its place. With `decode`, a text may also be in the decoded key or
+    value."""
+
+    def __init__(
+        self, texts: Sequence[str], *, ignores_case: bool = False, decode: Decode | None = None
+    ) -> None:
+        assert texts
+        assert all(texts)
+        self.decoded_count = 0
+        """How many records were read in batches with schemas, which is slow."""
+        self._ignores_case = ignores_case
+        self._decode = decode
+        # The longest text is likely to be the rarest, so the first two steps look for it.
+        longest_first = sorted(texts, key=len, reverse=True)
+        self._texts = [_Text(text, ignores_case=ignores_case) for text in longest_first]
+
+    def position_in(self, content: bytes) -> int:
+        """Where the longest of the texts that the content has begins; -1 if it has none."""
+        content = self._folded(content)
+        places = (text.finder_for(content)(content, 0) for text in self._texts)
+        return next((at for at in places if at >= 0), -1)
+
+    def read_sized_parts(
+        self, batch: Buffer, position: int = 0
+    ) -> Iterator[tuple[list[Record], int]]:
+        """The matching records of a batch, as `records.read_sized_parts` returns all of them. Parts
+        without a match are left out."""
+        header, packed = packed_records(batch, position)
+        for body, count in record_parts(packed, header.compression, header.record_count):
+            if self._decode is not None and may_name_schema(body, count):
+                self.decoded_count += count
+                encoded, records = body, read_part(header, body, count)
+            elif kept := self._candidates(body):
+                encoded = b"".join(kept)
+                records = read_part(header, encoded, len(kept))
+            else:
+                continue
+            if found := list(filter(self._matches, records)):
+                yield found, len(encoded)
+
+    def _folded(self, content: bytes) -> bytes:
+        """The content as the finders expect it. All bytes keep their positions."""
+        return content.lower() if self._ignores_case else content
+
+    def _candidates(self, body: bytes) -> list[bytes]:
+        """The encoded records in which the longest text begins."""
+        folded = self._folded(body)
+        find = self._texts[0].finder_for(folded)
+        kept: list[bytes] = []
+        begin = end = 0
+        try:
+            while (found := find(folded, end)) >= 0:
+                while end <= found:
+                    # Lengths of one and two bytes are read without a call, as in `records`.
+                    begin, first = end, body[end]
+                    if not first & 0x81:
+                        end += 1 + (first >> 1)
+                    elif not first & 1 and (second := body[end + 1]) < 0x80:
+                        end += 2 + ((first & 0x7F | second << 7) >> 1)
+                    else:
+                        size, end = varint.read_signed(body, end)
+                        if size < 0:
+                            raise RemoteProtocolError(f"a record of {size} bytes")
+                        end += size
+                kept.append(body[begin:end])
+        except IndexError:
+            raise RemoteProtocolError("a record is cut short") from None
+        return kept
+
+    def _matches(self, record: Record) -> bool:
+        fields = [record.value, record.key]
+        for name, content in record.headers:
+            fields += name.encode(), content
+        decode = self._decode
+        for text in self._texts:
+            if self._has(text, fields):
+                continue
+            if decode is None or not self._has(text, decoded := decode(record)):
+                return False
+            fields += decoded
+            decode = None
+        return True
+
+    def _has(self, text: _Text, fields: Sequence[bytes | None]) -> bool:
+        for field in fields:
+            if field and text.is_in(field.lower() if self._ignores_case else field):
+                return True
+        return False
+
+
+class _Text:
+    """One text of a search. With `ignores_case`, it expects bytes whose ASCII letters are in lower
+    case."""
+
+    def __init__(self, text: str, *, ignores_case: bool) -> None:
+        plain = max(re.split(r"[^\0-\x7f]", text), key=len)
+        self._plain = (plain.lower() if ignores_case else plain).encode()
+        """The longest part of the text in ASCII."""
+        choices = [_spellings(each, ignores_case=ignores_case) for each in text]
+        self._most_bytes = sum(max(map(len, each)) for each in choices)
+        self._pattern = re.compile(b"".join(map(_one_of, choices)))
+        forms = {form for each in plain for form in _spellings(each, ignores_case=ignores_case)}
+        escapes = sorted(form[1:] for form in forms if form.startswith(b"\\") and form[1:])
+        self._escape = re.compile(rb"\\" + _one_of(escapes))
+        """An escape of a character of `_plain`."""
+        self._is_ascii = plain == text
+
+    def is_in(self, content: bytes) -> bool:
+        if self._plain in content:
+            return self._is_ascii or self._find_pattern(content, 0) >= 0
+        return BACKSLASH in content and self._find_pattern(content, 0) >= 0
+
+    def finder_for(self, content: bytes) -> Finder:
+        """The fastest finder that misses nothing in this content. The pattern is several times
+        slower than a search for plain bytes, and looking for a backslash costs almost nothing."""
+        if self._has_escape(content):
+            return self._find_pattern
+        return self._find_plain if self._is_ascii else self._find_near_plain
+
+    def _has_escape(self, content: bytes) -> bool:
+        at = -1
+        for _ in range(FEW_BACKSLASHES):
+            if (at := content.find(BACKSLASH, at + 1)) < 0:
+                return False
+            if self._escape.match(content, at):
+                return True
+        return self._escape.search(content, at) is not None
+
+    def _find_plain(self, content: bytes, start: int) -> int:
+        return content.find(self._plain, start)
+
+    def _find_pattern(self, content: bytes, start: int) -> int:
+        found = self._pattern.search(content, start)
+        return found.start() if found else -1
+
+    def _find_near_plain(self, content: bytes, start: int) -> int:
+        if (near := content.find(self._plain, start)) < 0:
+            return -1
+        return self._find_pattern(content, max(start, near - self._most_bytes))
+
+
+def _one_of(forms: list[bytes]) -> bytes:
+    return b"(?:%b)" % b"|".join(map(re.escape, forms))
+
+
+def _spellings(character: str, *, ignores_case: bool) -> list[bytes]:
+    """The sequences of bytes that match a character."""
+    forms = {character}
+    if ignores_case:
+        upper = character.upper()
+        # After another letter, the Greek sigma has a second lower case.
+        forms |= {upper, character.lower(), upper.lower(), f"a{upper}".lower()[1:]}
+    # Python passes the bytes of an argument that are not UTF-8 as surrogates.
+    found = {form.encode(errors="surrogateescape") for form in forms}
+    for form in forms:
+        units = form.encode("utf-16-be", "surrogatepass").hex(" ", 2).split()
+        for digits in (units, map(str.upper, units)):
+            found.add("".join(f"\\u{each}" for each in digits).encode())
+    if character in SHORT_ESCAPES:
+        found.add(f"\\{SHORT_ESCAPES[character]}".encode())
+    return sorted({each.lower() for each in found} if ignores_case else found)

@@ -1,0 +1,109 @@
+"""The records of `__consumer_offsets` for share groups, in Kafka's format.
+
+    10 ShareGroupMemberMetadata            the subscription of a member
+    11 ShareGroupMetadata                  the epoch of the group
+    13 ShareGroupTargetAssignmentMember    the partitions of a member
+    15 ShareGroupStatePartitionMetadata    which partitions have a state in `__share_group_state`
+
+Kafka also writes the epoch of the assignment (12), and what each member was told last (14).
+kcluster needs neither: it assigns at once, and tells a member with an older epoch its partitions.
+
+Source: KIP-932.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, ClassVar, Final
+
+from kcluster.wire.codec.plan import Message, Struct
+from kcluster.wire.codec.types import ZERO_UUID, Int32, Int64, String, Uuid, versions
+from kcluster.wire.records.consumer_group_records import TopicPartition
+
+
+class ShareGroupMemberMetadataKey(Message):
+    KEY: ClassVar[int] = 10
+
+    group_id: Annotated[String, versions("0")] = ""
+    member_id: Annotated[String, versions("0")] = ""
+
+
+class ShareGroupMemberMetadataValue(Message):
+    FLEXIBLE: ClassVar[str] = "0+"
+
+    rack_id: Annotated[String | None, versions("0+", nullable="0+")] = ""
+    client_id: Annotated[String, versions("0+")] = ""
+    client_host: Annotated[String, versions("0+")] = ""
+    subscribed_topic_names: Annotated[list[String], versions("0+")] = []
+
+
+class ShareGroupMetadataKey(Message):
+    KEY: ClassVar[int] = 11
+
+    group_id: Annotated[String, versions("0")] = ""
+
+
+class ShareGroupMetadataValue(Message):
+    FLEXIBLE: ClassVar[str] = "0+"
+
+    epoch: Annotated[Int32, versions("0+")] = 0
+    metadata_hash: Annotated[Int64, versions("0+")] = 0
+
+
+class ShareGroupTargetAssignmentMemberKey(Message):
+    KEY: ClassVar[int] = 13
+
+    group_id: Annotated[String, versions("0")] = ""
+    member_id: Annotated[String, versions("0")] = ""
+
+
+class ShareGroupTargetAssignmentMemberValue(Message):
+    FLEXIBLE: ClassVar[str] = "0+"
+
+    topic_partitions: Annotated[list[TopicPartition], versions("0+")] = []
+
+
+class ShareGroupStatePartitionMetadataKey(Message):
+    KEY: ClassVar[int] = 15
+
+    group_id: Annotated[String, versions("0")] = ""
+
+
+class TopicPartitionsInfo(Struct):
+    topic_id: Annotated[Uuid, versions("0+")] = ZERO_UUID
+    topic_name: Annotated[String, versions("0+")] = ""
+    partitions: Annotated[list[Int32], versions("0+")] = []
+
+
+class TopicInfo(Struct):
+    topic_id: Annotated[Uuid, versions("0+")] = ZERO_UUID
+    topic_name: Annotated[String, versions("0+")] = ""
+
+
+class ShareGroupStatePartitionMetadataValue(Message):
+    FLEXIBLE: ClassVar[str] = "0+"
+
+    initializing_topics: Annotated[list[TopicPartitionsInfo], versions("0+")] = []
+    initialized_topics: Annotated[list[TopicPartitionsInfo], versions("0+")] = []
+    deleting_topics: Annotated[list[TopicInfo], versions("0+")] = []
+
+
+Key = (
+    ShareGroupMemberMetadataKey
+    | ShareGroupMetadataKey
+    | ShareGroupTargetAssignmentMemberKey
+    | ShareGroupStatePartitionMetadataKey
+)
+Value = (
+    ShareGroupMemberMetadataValue
+    | ShareGroupMetadataValue
+    | ShareGroupTargetAssignmentMemberValue
+    | ShareGroupStatePartitionMetadataValue
+)
+
+KINDS: Final[tuple[tuple[type[Key], type[Value]], ...]] = (
+    (ShareGroupMemberMetadataKey, ShareGroupMemberMetadataValue),
+    (ShareGroupMetadataKey, ShareGroupMetadataValue),
+    (ShareGroupTargetAssignmentMemberKey, ShareGroupTargetAssignmentMemberValue),
+    (ShareGroupStatePartitionMetadataKey, ShareGroupStatePartitionMetadataValue),
+)
+"""The classes for key and value of each record type."""

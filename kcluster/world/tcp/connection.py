@@ -1,0 +1,474 @@
+"""The TCP connection of one client: cuts the received bytes into requests, and sends replies.
+
+**Receiving.** Bytes are received into the loop's current arena. Complete frames are posted from
+there, without a copy. The rest moves to a buffer of the connection, which grows as bytes arrive:
+an incomplete frame, or frames beyond the limit of open requests. The remaining bytes of such a
+frame are received into that buffer, and the bytes after it into the arena, with one system call.
+
+**Sending.** The parts of a reply are sent in order. When the socket is full, sending continues once
+it is writable. Until then nothing is read, so a client that does not read its replies cannot send
+more requests.
+
+The bytes themselves pass through a `Stream` (`socket_stream.py`).
+"""
+
+from __future__ import annotations
+
+import mmap
+import os
+import struct
+import time
+from collections import deque
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from kcluster.basics.limits import LIMITS
+from kcluster.core.turn import Origin, Part, Request, Span
+from kcluster.world.tcp.muting import Muting
+from kcluster.world.tcp.rounds import ITERATION_BYTES
+from kcluster.world.tcp.socket_stream import FileRange, Parts, Stream
+
+if TYPE_CHECKING:
+    from kcluster.wire.bus.faults import ClientFault
+    from kcluster.world.tcp.kafka_server import KafkaServer
+
+PRODUCE = 0
+"""The API key of Produce, the only API whose frames may be large."""
+
+TLS_BEGIN = 0x1603
+"""The first two bytes of a client that uses TLS. As the size of a request, they would be 352 MiB or
+more."""
+
+FIRST_BYTES = 64 << 10
+"""How much is read of a new frame after large frames have used up the limit of an iteration."""
+
+READ_BYTES = 16 << 10
+"""Replies up to this size are sent from memory, with one system call. The records of larger ones
+are sent from their files."""
+
+_length_at = struct.Struct(">i").unpack_from
+_api_key_at = struct.Struct(">h").unpack_from
+
+
+class TcpConnection:
+    __slots__ = (
+        "_begun", "_buffer", "_end", "_has_framed", "_is_queued", "_muting", "_out", "_server",
+        "_since", "_start", "_stream", "_view", "deadline", "id", "in_flight", "is_closed",
+        "is_closing", "is_paused", "needs", "opened_at", "origin", "out_bytes", "paused_at",
+        "request_bytes_max",
+    )  # fmt: skip
+
+    def __init__(
+        self, id: int, stream: Stream, origin: Origin, server: KafkaServer, now: float
+    ) -> None:
+        self.id = id
+        self.origin = origin
+        self._stream = stream
+        self._server = server
+        self._buffer: bytearray | mmap.mmap | None = None
+        """Has an incomplete frame, or frames that wait until earlier requests have their responses,
+        from `_start` to `_end` (exclusive). An incomplete frame always starts at 0."""
+        self._view = memoryview(b"")
+        self._start = 0
+        self._end = 0
+        self.needs = 0
+        """The size of the incomplete frame with its length prefix; 0 while it is not known."""
+        self.in_flight: deque[int] = deque()
+        """The sizes of the open requests, in order. 0 for a request that the broker has handled and
+        whose reply waits for something."""
+        self._begun: deque[tuple[int, int]] = deque()
+        """For each open request: (API key, time of arrival in ns)."""
+        self._out: Parts = deque()
+        self.out_bytes = 0
+        """The size of the buffers in `_out`. Parts that lie in files take no memory."""
+        self._has_framed = False
+        self._since = now
+        """When the incomplete frame began, plus the time for which the connection was paused."""
+        self.paused_at = now
+        self.opened_at = now
+        self.request_bytes_max = server.request_bytes_max
+        if server.has_authentication:
+            self.request_bytes_max = min(self.request_bytes_max, server.authentication_bytes_max)
+        self.deadline = now + server.idle_s
+        """When the connection expires, by the loop's clock, unless the client sends or reads."""
+        self._is_queued = False
+        """Whether the connection waits in `ReadingRounds` for its turn to read a large frame."""
+        self._muting: Muting | None = None
+        self.is_paused = False
+        """Whether nothing is read because the process has too many bytes of requests."""
+        self.is_closing = False
+        self.is_closed = False
+        self.look()
+
+    @property
+    def is_incomplete(self) -> bool:
+        """Whether the connection waits for the rest of an incomplete frame."""
+        return self._buffer is not None and not self._is_full
+
+    @property
+    def _is_full(self) -> bool:
+        in_flight = len(self.in_flight)
+        return in_flight >= LIMITS.requests_in_flight or (
+            self._muting is not None and self._muting.takes_none(in_flight)
+        )
+
+    def signed_in(self) -> None:
+        """The client has authenticated: the limits for unknown clients end."""
+        self.request_bytes_max = self._server.request_bytes_max
+        self._server.silent.pop(self.id, None)
+
+    def mute(self, seconds: float) -> None:
+        """Handle no requests for `seconds`. Replies are still sent."""
+        self._muting = self._muting or Muting(self._server.loop, self.resume)
+        self._muting.begin(seconds)
+        if self._server.incomplete.pop(self.id, None) is not None:
+            self.deadline = self._server.loop.time() + self._server.idle_s
+
+    def set_faults(self, faults: Sequence[ClientFault]) -> None:
+        """Replace the faults that affect the bytes of this connection."""
+        from kcluster.world.tcp.faulty_stream import with_faults  # noqa: PLC0415 - rarely needed
+
+        before = self._stream
+        self._stream = with_faults(before, faults, self._server.loop)
+        if self._stream is not before:
+            is_writing = before.is_writing
+            before.stop_reading()
+            before.stop_writing()
+            self.look()
+            if is_writing:
+                self._stream.start_writing(self._writable)
+
+    # --- in -------------------------------------------------------------------------------
+
+    def look(self) -> None:
+        """Start reading if it is allowed. When it is not, that is mostly over by the end of the
+        turn. So reading is stopped only when bytes arrive in the meantime (`_readable`)."""
+        if not self._stream.is_reading and self._may_read:
+            self._stream.start_reading(self._readable)
+
+    @property
+    def _may_read(self) -> bool:
+        return not (
+            self.is_closing
+            or self.is_paused
+            or self._is_queued
+            or self._out
+            or ((self.in_flight or self._muting) and self._is_full)
+        )
+
+    def pause(self, now: float) -> None:
+        self.is_paused = True
+        self.paused_at = now
+        self._stream.stop_reading()
+
+    def unpause(self, now: float) -> None:
+        """Read again. The client could not continue during the pause, so all deadlines move."""
+        self.is_paused = False
+        self.deadline += now - self.paused_at
+        self._since += now - self.paused_at
+        self.resume()
+
+    def is_slow(self, now: float) -> bool:
+        """Whether the incomplete frame arrives more slowly than `slow_frame_bytes_per_s`."""
+        if not self.is_incomplete:
+            return False
+        had_s = (self.paused_at if self.is_paused else now) - self._since
+        return (
+            had_s * 1000 >= LIMITS.slow_frame_ms
+            and self._end < had_s * LIMITS.slow_frame_bytes_per_s
+        )
+
+    def _readable(self) -> None:
+        if not self._may_read:
+            self._stream.stop_reading()
+        elif self._buffer is not None and self.needs > self._server.large_bytes:
+            self._is_queued = True
+            self._stream.stop_reading()
+            self._server.rounds.enqueue(self._read_large)
+        else:
+            self._read()
+
+    def _read_large(self) -> None:
+        self._is_queued = False
+        if self._may_read:
+            self._read()
+            self.look()
+
+    def _read(self) -> None:
+        server = self._server
+        if server.queued_bytes and server.is_over_budget(self):
+            server.pause(self)
+            return
+        arenas = server.arenas
+        arenas.make_room()
+        missing = 0
+        try:
+            if self._buffer is None:
+                most = FIRST_BYTES if server.rounds.is_spent else len(arenas.view)
+                size = self._stream.receive(arenas.view[arenas.end : arenas.end + most])
+            else:
+                room = len(self._buffer) - self._end
+                if self.needs > server.large_bytes:
+                    room = min(room, ITERATION_BYTES)
+                missing = self.needs - self._end
+                if 0 < missing <= room:
+                    own = self._view[self._end : self._end + missing]
+                    size = self._stream.receive_both(own, arenas.view[arenas.end :])
+                else:
+                    missing = room
+                    size = self._stream.receive(self._view[self._end : self._end + room])
+        except (BlockingIOError, InterruptedError):
+            return
+        except OSError:
+            self.close()
+            return
+        if not size:
+            self.close()
+            return
+        if self._buffer is not None:
+            mine = min(size, missing)
+            server.rounds.spend(mine)
+            self._end += mine
+            server.queued_bytes += mine
+            size -= mine
+            self._parse_own()
+            if self.is_closed:
+                return
+        if size:
+            start = arenas.end
+            end = start + size
+            position = self._parse(arenas.data, arenas.view, start, end)
+            arenas.end = position
+            if position < end and not self.is_closed:
+                self._keep(arenas.view[position:end])
+
+    def resume(self) -> None:
+        """Continue with waiting frames, after a request got a response or memory has become
+        free."""
+        if self._buffer is not None and not self._is_full and not self.is_closing:
+            self._parse_own()
+        self.look()
+
+    def _parse_own(self) -> None:
+        buffer = self._buffer
+        assert buffer is not None, "a frame's bytes came for a buffer that is gone"
+        before = self._start
+        position = self._parse(buffer, self._view, before, self._end)
+        if self.is_closed:
+            return
+        self._start = position
+        self._server.queued_bytes -= position - before
+        if position > before:
+            # The incomplete frame was completed.
+            self._server.incomplete.pop(self.id, None)
+        if position == self._end:
+            self._drop_buffer()
+        elif not self._is_full:
+            if position or self._end == len(buffer):
+                # Posted frames still use the start of the buffer, or the buffer is full.
+                rest = self._view[position : self._end]
+                self._drop_buffer()
+                self._keep(rest)
+            else:
+                self._await_rest()
+
+    def _parse(self, data: bytearray | mmap.mmap, view: memoryview, position: int, end: int) -> int:
+        """Post the complete frames from `position` on. Returns the start of the first frame that
+        was not posted."""
+        server = self._server
+        first = position
+        self.needs = 0
+        while end - position >= 4 and not self.is_closing:
+            length = _length_at(data, position)[0]
+            if not 0 < length <= self.request_bytes_max:
+                if length >> 16 == TLS_BEGIN and not self._has_framed:
+                    server.failed(self.origin, "it uses TLS, and this cluster does not")
+                elif self.request_bytes_max < min(length, server.request_bytes_max):
+                    server.failed(
+                        self.origin,
+                        f"its request has {length} bytes, and sasl.server.max.receive.size allows"
+                        f" {self.request_bytes_max} before the sign-in",
+                    )
+                self.close()
+                return end
+            if (
+                length > LIMITS.other_request_bytes
+                and end - position >= 6
+                and _api_key_at(data, position + 4)[0] != PRODUCE
+            ):
+                self.close()
+                return end
+            following = position + 4 + length
+            if following > end:
+                self.needs = 4 + length
+                break
+            if (self.in_flight or self._muting) and self._is_full:
+                break
+            server.post(Request(self.id, view[position + 4 : following], self.origin))
+            self.in_flight.append(length)
+            api = _api_key_at(data, position + 4)[0] if length >= 2 else -1
+            self._begun.append((api, time.perf_counter_ns()))
+            server.queued_bytes += length
+            position = following
+        if position > first:
+            server.unhandled[self.id] = self
+            if not self._has_framed:
+                self._has_framed = True
+                if not server.has_authentication:
+                    del server.silent[self.id]
+            self.deadline = server.loop.time() + server.idle_s
+        return position
+
+    def _keep(self, rest: memoryview) -> None:
+        """Copy `rest` to the start of a new buffer of the connection."""
+        size = len(rest)
+        server = self._server
+        self._buffer = server.pool.take(max(self.needs, size), size)
+        server.rounds.spend(size)
+        self._view = memoryview(self._buffer)
+        self._view[:size] = rest
+        self._start = 0
+        self._end = size
+        server.queued_bytes += size
+        if not self._is_full:
+            self._await_rest()
+
+    def _await_rest(self) -> None:
+        """Start the deadline of an incomplete frame, if it does not run yet."""
+        server = self._server
+        if self.id not in server.incomplete:
+            server.incomplete[self.id] = self
+            self._since = server.loop.time()
+            limit_ms = LIMITS.frame_ms if self._has_framed else LIMITS.first_frame_ms
+            self.deadline = self._since + limit_ms / 1000
+
+    def _drop_buffer(self) -> None:
+        if self._buffer is not None:
+            self._server.queued_bytes -= self._end - self._start
+            self._server.pool.give(self._buffer)
+            self._buffer = None
+            self._view = memoryview(b"")
+            self._start = self._end = 0
+
+    def handled(self) -> None:
+        """Note that the broker has handled all posted requests. Requests that are still open no
+        longer need their frames."""
+        waiting = len(self.in_flight)
+        if waiting:
+            self._server.queued_bytes -= sum(self.in_flight)
+            self.in_flight = deque([0] * waiting)
+
+    # --- out ------------------------------------------------------------------------------
+
+    def respond(self, parts: list[Part]) -> None:
+        """Queue the reply to the oldest open request. `flush` sends it."""
+        if self.in_flight:
+            self._server.queued_bytes -= self.in_flight.popleft()
+            api, begun_ns = self._begun.popleft()
+            self._server.meter.responded(api, time.perf_counter_ns() - begun_ns)
+        for part in parts:
+            if type(part) is Span:
+                try:
+                    file = self._server.disk.open(part.path)
+                    if self.out_bytes + part.size > READ_BYTES:
+                        self._out.append(FileRange(file, part.position, part.size))
+                        continue
+                    size, part = part.size, os.pread(file.fd, part.size, part.position)
+                except OSError:
+                    size, part = -1, b""
+                if len(part) != size:
+                    # The size in the reply's header is wrong.
+                    self.close()
+                    return
+            if part:
+                self._out.append(part)  # type: ignore[arg-type]
+                size = len(part)  # type: ignore[arg-type]
+                self.out_bytes += size
+                self._server.reply_bytes += size
+
+    def flush(self) -> None:
+        if self._stream.is_writing or self.is_closed:
+            # `_writable` sends the rest.
+            if self.out_bytes > LIMITS.reply_queue_bytes:
+                self.close()
+            return
+        self._write()
+        if not self.is_closed and (self._buffer is not None or not self._stream.is_reading):
+            self.resume()
+
+    def _writable(self) -> None:
+        self._write()
+        if not self.is_closed and not self._out:
+            self.resume()
+
+    def _write(self) -> None:
+        out = self._out
+        stream = self._stream
+        budget = stream.turn_bytes
+        try:
+            while out and budget > 0:
+                if type(out[0]) is FileRange:
+                    size = stream.send_file(out, budget)
+                    if not size:
+                        # The file is shorter than the size in the reply's header.
+                        self.close()
+                        return
+                else:
+                    size = stream.send(out)
+                    self.out_bytes -= size
+                    self._server.reply_bytes -= size
+                budget -= size
+        except (BlockingIOError, InterruptedError):
+            pass
+        except OSError:
+            self.close()
+            return
+        if budget != stream.turn_bytes and (self._buffer is None or not self.is_incomplete):
+            self.deadline = self._server.loop.time() + self._server.idle_s
+        if out:
+            if self.out_bytes > LIMITS.reply_queue_bytes:
+                self.close()
+            elif not stream.is_writing:
+                stream.start_writing(self._writable)
+            return
+        if stream.is_writing:
+            stream.stop_writing()
+        if self.is_closing:
+            stream.discard()
+            self.close()
+
+    # --- the end --------------------------------------------------------------------------
+
+    def close_when_sent(self) -> None:
+        """Read no more requests, and close the connection when all replies are sent."""
+        self.is_closing = True
+        if self._out and not self.is_closed:
+            self._stream.stop_reading()
+        else:
+            self._stream.discard()
+            self.close()
+
+    def close(self) -> None:
+        """Close the connection at once, and post `Disconnected`."""
+        if self.is_closed:
+            return
+        self.is_closed = self.is_closing = True
+        self._drop_buffer()
+        self._server.incomplete.pop(self.id, None)
+        self._server.queued_bytes -= sum(self.in_flight)
+        self.in_flight.clear()
+        self._out.clear()
+        self._server.reply_bytes -= self.out_bytes
+        self.out_bytes = 0
+        self._stream.close()
+        self._server.closed(self)
+
+    def expire(self, now: float) -> None:
+        """Handle a passed deadline: close the connection, unless the client waits for this
+        broker."""
+        if self.is_paused and not self._out:
+            return
+        if self.in_flight and not self.is_incomplete and not self._out:
+            self.deadline = now + self._server.idle_s
+        else:
+            self.close()

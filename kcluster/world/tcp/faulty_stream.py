@@ -1,0 +1,238 @@
+"""A TCP connection on which requests and responses are lost or late, or which ends in between.
+
+It passes on the bytes of another stream. Its user notices only that it has to wait. TCP delivers
+all bytes in order, or none. So after a request or a response was dropped, the connection transfers
+nothing more in that direction until the fault ends, and then goes on.
+
+Delays begin when the first bytes of a request have arrived, and when a response is ready. What
+follows meanwhile is passed on together with it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections import deque
+from collections.abc import Callable, Sequence
+from random import Random
+from typing import Final
+
+from kcluster.wire.bus.faults import ClientFault
+from kcluster.world.epoll_loop import Cancellable, Loop
+from kcluster.world.tcp.socket_stream import FileRange, Parts, Stream
+
+RATE_STEP_S: Final = 0.05
+"""With a limited rate, as much is transferred at once as fits in this time."""
+
+
+class Cut(ConnectionError):
+    """A fault has closed the connection."""
+
+
+def with_faults(stream: Stream, faults: Sequence[ClientFault], loop: Loop) -> Stream:
+    """The same connection with these faults and no others. `stream` may not be used any more if the
+    result is another object."""
+    if isinstance(stream, FaultyStream):
+        if not faults:
+            return stream.inner
+        stream.change(faults)
+        return stream
+    return FaultyStream(stream, faults, loop) if faults else stream
+
+
+class _Way:
+    """One direction of a connection."""
+
+    def __init__(self) -> None:
+        self.faults: Sequence[ClientFault] = ()
+        self.due: float | None = None
+        """When the present request or response may pass. None between two of them."""
+        self.is_stuck = False
+        self.free_at = 0.0
+        """When a limited rate lets the next bytes pass."""
+        self.timer: Cancellable | None = None
+
+    def change(self, faults: Sequence[ClientFault]) -> None:
+        self.faults = faults
+        self.is_stuck = any(fault.drop for fault in faults) and self.is_stuck
+
+    def begin(self, now: float, chance: Random) -> bool:
+        """A request or a response begins. False when the connection has to be closed in it."""
+        self.due = now
+        for fault in self.faults:
+            if fault.share < 1 and chance.random() >= fault.share:
+                continue
+            if fault.close:
+                return False
+            self.is_stuck = self.is_stuck or fault.drop
+            self.due += fault.delay_ms / 1000
+        return True
+
+    def wait_s(self, now: float) -> float:
+        """For how long nothing passes."""
+        return max(self.free_at, self.due or 0.0) - now
+
+    def room(self) -> int:
+        """How many bytes may pass at once; 0 for no limit."""
+        rates = [fault.bytes_per_s for fault in self.faults if fault.bytes_per_s]
+        return max(1, int(min(rates) * RATE_STEP_S)) if rates else 0
+
+    def passed(self, size: int, now: float) -> None:
+        if rates := [fault.bytes_per_s for fault in self.faults if fault.bytes_per_s]:
+            self.free_at = max(now, self.free_at) + size / min(rates)
+
+    def stop(self) -> None:
+        if self.timer is not None:
+            self.timer.cancel()
+            self.timer = None
+
+
+class FaultyStream:
+    __slots__ = (
+        "_chance", "_in", "_loop", "_out", "_readable", "_writable",
+        "inner", "is_reading", "is_writing", "turn_bytes",
+    )  # fmt: skip
+
+    def __init__(self, inner: Stream, faults: Sequence[ClientFault], loop: Loop) -> None:
+        """`inner` must not be used by others any more."""
+        self.inner = inner
+        self.turn_bytes = inner.turn_bytes
+        self._loop = loop
+        self.is_reading = False
+        self.is_writing = False
+        self._chance = Random()
+        self._in, self._out = _Way(), _Way()
+        self._readable: Callable[[], None] = _nothing
+        self._writable: Callable[[], None] = _nothing
+        self.change(faults)
+
+    def change(self, faults: Sequence[ClientFault]) -> None:
+        """Replace the faults. What waits because of one that remains goes on waiting."""
+        self._in.change([fault for fault in faults if fault.has_requests])
+        self._out.change([fault for fault in faults if fault.has_responses])
+        if self.is_reading:
+            self.start_reading(self._readable)
+        if self.is_writing:
+            self.start_writing(self._writable)
+
+    # --- requests -------------------------------------------------------------------------
+
+    def start_reading(self, readable: Callable[[], None]) -> None:
+        self._readable = readable
+        self.is_reading = True
+        self._in.stop()
+        self.inner.start_reading(self._arrived)
+
+    def _arrived(self) -> None:
+        """Something can be received. Wait without the loop's signal until it may pass."""
+        way, now = self._in, self._loop.time()
+        if way.due is None:
+            way.begin(now, self._chance)
+        wait_s = way.wait_s(now)
+        if way.is_stuck or wait_s > 0:
+            self.inner.stop_reading()
+            if not way.is_stuck:
+                way.timer = self._loop.call_later(wait_s, self._look_again)
+            return
+        self._readable()
+
+    def _look_again(self) -> None:
+        self._in.timer = None
+        if self.is_reading:
+            self.inner.start_reading(self._arrived)
+
+    def stop_reading(self) -> None:
+        self.is_reading = False
+        self._in.stop()
+        self.inner.stop_reading()
+
+    def receive(self, buffer: memoryview) -> int:
+        way = self._in
+        if way.is_stuck:
+            raise BlockingIOError
+        room = way.room()
+        wanted = min(room or len(buffer), len(buffer))
+        size = self.inner.receive(buffer[:wanted])
+        way.passed(size, self._loop.time())
+        if size < wanted:
+            way.due = None
+        return size
+
+    def receive_both(self, first: memoryview, second: memoryview) -> int:
+        return self.receive(first)
+
+    # --- responses --------------------------------------------------------------------------
+
+    def start_writing(self, writable: Callable[[], None]) -> None:
+        self._writable = writable
+        self.is_writing = True
+        self._await_turn()
+
+    def _await_turn(self) -> None:
+        way = self._out
+        way.stop()
+        wait_s = way.wait_s(self._loop.time())
+        if way.is_stuck:
+            self.inner.stop_writing()
+        elif wait_s > 0:
+            self.inner.stop_writing()
+            way.timer = self._loop.call_later(wait_s, self._await_turn)
+        else:
+            self.inner.start_writing(self._may_write)
+
+    def _may_write(self) -> None:
+        self._writable()
+        if self.is_writing:
+            self._await_turn()
+
+    def stop_writing(self) -> None:
+        self.is_writing = False
+        self._out.stop()
+        self.inner.stop_writing()
+
+    def _begin_to_send(self, parts: Parts) -> int:
+        """How many bytes may be sent now; 0 for no limit."""
+        way, now = self._out, self._loop.time()
+        if way.due is None and not way.begin(now, self._chance):
+            self._send_half(parts)
+            raise Cut("closed by a fault")
+        if way.is_stuck or way.wait_s(now) > 0:
+            raise BlockingIOError
+        return way.room()
+
+    def _sent(self, size: int, parts: Parts) -> int:
+        self._out.passed(size, self._loop.time())
+        if not parts:
+            self._out.due = None
+        return size
+
+    def _send_half(self, parts: Parts) -> None:
+        data = b"".join(part for part in parts if type(part) is not FileRange)  # type: ignore[misc]
+        with contextlib.suppress(BlockingIOError):
+            self.inner.send_some(deque([data]), max(1, len(data) // 2))
+
+    def send(self, parts: Parts) -> int:
+        room = self._begin_to_send(parts)
+        inner = self.inner
+        return self._sent(inner.send_some(parts, room) if room else inner.send(parts), parts)
+
+    def send_some(self, parts: Parts, size_max: int) -> int:
+        room = self._begin_to_send(parts)
+        return self._sent(self.inner.send_some(parts, min(size_max, room or size_max)), parts)
+
+    def send_file(self, parts: Parts, size_max: int) -> int:
+        room = self._begin_to_send(parts)
+        return self._sent(self.inner.send_file(parts, min(size_max, room or size_max)), parts)
+
+    # --- the end --------------------------------------------------------------------------
+
+    def discard(self) -> None:
+        self.inner.discard()
+
+    def close(self) -> None:
+        self.stop_reading()
+        self.stop_writing()
+        self.inner.close()
+
+
+def _nothing() -> None:
+    return

@@ -1,0 +1,319 @@
+"""TLS handshakes: they turn new TCP connections into a `TlsStream` each.
+
+A step of a handshake takes 0.4 ms of processor time, and 4 ms when the client prefers the curve
+P-384. So a thread does them, one after another, and clients that are connected already do not
+notice it when many others connect at once. OpenSSL does not hold the lock of the interpreter
+meanwhile. For the same reason, the event loop looks at all other sockets again after each handshake
+that it has begun or closed.
+
+A connection gets memory for its handshake when its first bytes have arrived. There are three
+limits: `LIMITS.handshake_ms` for the time from the connection to the end of the handshake,
+`LIMITS.handshakes` for the number of clients that have begun and not finished one, and
+`LIMITS.handshake_bytes` for what a client may send in it.
+
+The certificate is read again when its file has changed, for all later connections.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import ssl
+from collections import deque
+from collections.abc import Callable
+from itertools import takewhile
+from pathlib import Path
+from queue import SimpleQueue
+from threading import Thread
+from typing import Final
+
+import msgspec
+
+from kcluster.basics.limits import LIMITS
+from kcluster.core.turn import Origin
+from kcluster.world.epoll_loop import Loop
+from kcluster.world.tcp.tls_stream import RECEIVED_BYTES, RECORD_BYTES, TlsStream
+
+HANDSHAKE_RECORD: Final = 22
+"""The first byte of every handshake (RFC 8446, section 5.1)."""
+
+CLIENT_AUTH: Final = {
+    "none": ssl.CERT_NONE,
+    "requested": ssl.CERT_OPTIONAL,
+    "required": ssl.CERT_REQUIRED,
+}
+"""By the values of Kafka's `ssl.client.auth`."""
+
+
+class Certificates:
+    """The TLS settings of a broker, with its current certificate."""
+
+    def __init__(self, directory: Path, client_auth: str = "none") -> None:
+        """Raises OSError when there is no valid certificate."""
+        self._directory = directory
+        self._path = str(directory / "broker.pem")
+        self._client_auth = CLIENT_AUTH[client_auth]
+        self._version = self._file_version()
+        self._context = self._load()
+
+    def context(self) -> ssl.SSLContext:
+        """The settings for a new connection."""
+        try:
+            version = self._file_version()
+            if version != self._version:
+                self._context = self._load()
+                self._version = version
+        except OSError:
+            # The file is damaged, or was deleted. The next connection tries again.
+            pass
+        return self._context
+
+    def _file_version(self) -> tuple[int, int]:
+        status = os.stat(self._path)  # noqa: PTH116 - for each connection
+        return status.st_ino, status.st_mtime_ns
+
+    def _load(self) -> ssl.SSLContext:
+        """A new context, because sessions of the old one would continue without a look at the new
+        certificate."""
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        key = self._directory / "broker.key"
+        context.load_cert_chain(self._path, key if key.exists() else None)
+        context.verify_mode = self._client_auth
+        if self._client_auth != ssl.CERT_NONE:
+            context.load_verify_locations(self._directory / "ca.pem")
+        context.options |= ssl.OP_NO_RENEGOTIATION
+        # Continuing a session would save a client 0.1 ms, and each ticket costs as much.
+        context.num_tickets = 0
+        return context
+
+
+class Handshake:
+    """A connection whose handshake is not complete."""
+
+    __slots__ = ("incoming", "is_queued", "origin", "outgoing", "received", "since", "sock", "tls")
+
+    def __init__(self, sock: socket.socket, origin: Origin, since: float) -> None:
+        self.sock = sock
+        self.origin = origin
+        self.since = since
+        self.tls: ssl.SSLObject | None = None
+        """None until the client has sent something."""
+        self.incoming = ssl.MemoryBIO()
+        self.outgoing = ssl.MemoryBIO()
+        self.received = 0
+        """How many bytes the client has sent."""
+        self.is_queued = False
+
+
+class Handshakes:
+    """All handshakes of a broker that are under way."""
+
+    def __init__(
+        self,
+        certificates: Certificates,
+        loop: Loop,
+        opened: Callable[[TlsStream, Origin], None],
+        failed: Callable[[Origin, str], None],
+        user_of: Callable[[bytes], str],
+    ) -> None:
+        """`opened` gets each connection when it can be used, and `failed` the cause when there was
+        an error. `user_of` returns the user that a certificate (in DER) names, or raises
+        ValueError."""
+        self._certificates = certificates
+        self._loop = loop
+        self._opened = opened
+        self._failed = failed
+        self._user_of = user_of
+        self._received = memoryview(bytearray(RECEIVED_BYTES))
+        self._all: dict[int, Handshake] = {}
+        """By file descriptor, the oldest first."""
+        self._begun: dict[int, Handshake] = {}
+        """Those that have memory for their handshake, the oldest first."""
+        self._queue: deque[Handshake] = deque()
+        """Those whose clients have sent something, or have closed their connection."""
+        self._is_busy = False
+        """Whether the thread has work, or the loop will call `_begin_step`."""
+        self._work: SimpleQueue[Handshake | None] = SimpleQueue()
+        self._thread: Thread | None = None
+
+    def __len__(self) -> int:
+        return len(self._all)
+
+    def begin(self, sock: socket.socket, origin: Origin) -> None:
+        handshake = Handshake(sock, origin, self._loop.time())
+        self._all[sock.fileno()] = handshake
+        self._await_client(handshake)
+
+    def _await_client(self, handshake: Handshake) -> None:
+        self._loop.add_reader(handshake.sock.fileno(), self._readable, handshake)
+
+    def _readable(self, handshake: Handshake) -> None:
+        self._loop.remove_reader(handshake.sock.fileno())
+        handshake.is_queued = True
+        if handshake.tls is None:
+            self._queue.append(handshake)
+        else:  # finishing it is quick, and frees memory
+            self._queue.appendleft(handshake)
+        self._schedule_step()
+
+    def _schedule_step(self) -> None:
+        """Let the loop begin the next step, unless one is under way."""
+        if self._queue and not self._is_busy:
+            self._is_busy = True
+            self._loop.call_soon(self._begin_step)
+
+    def _begin_step(self) -> None:
+        self._is_busy = False
+        if self._queue:  # otherwise the broker ends
+            handshake = self._queue.popleft()
+            handshake.is_queued = False
+            self._step(handshake)
+            self._schedule_step()
+
+    def _step(self, handshake: Handshake) -> None:
+        """Handle what the client has sent."""
+        try:
+            size = handshake.sock.recv_into(self._received[:RECORD_BYTES])
+        except BlockingIOError:
+            self._await_client(handshake)
+            return
+        except OSError:
+            size = 0
+        handshake.received += size
+        if not size or handshake.received > LIMITS.handshake_bytes:
+            self._end(handshake)
+            return
+        if handshake.tls is None:
+            if self._received[0] != HANDSHAKE_RECORD:
+                self._failed(handshake.origin, "it does not use TLS")
+                self._end(handshake)
+                return
+            self._allocate(handshake)
+        handshake.incoming.write(self._received[:size])
+        handshake.is_queued = self._is_busy = True
+        self._work.put(handshake)
+
+    def _run(self) -> None:
+        """The thread. It uses nothing but the `SSLObject` of a handshake, which nobody else uses at
+        that time."""
+        while (handshake := self._work.get()) is not None:
+            assert handshake.tls is not None
+            problem = None
+            try:
+                handshake.tls.do_handshake()
+            except ssl.SSLError as error:
+                problem = error
+            self._loop.call_soon_threadsafe(self._stepped, handshake, problem)
+
+    def _stepped(self, handshake: Handshake, problem: ssl.SSLError | None) -> None:
+        handshake.is_queued = self._is_busy = False
+        is_failed = problem is not None and not isinstance(problem, ssl.SSLWantReadError)
+        if handshake.sock.fileno() < 0:
+            return  # the broker ends
+        if problem is not None and is_failed:
+            self._failed(handshake.origin, cause_of(problem))
+        if self._send(handshake):  # also the alert that tells the client of a failure
+            if is_failed:
+                self._end(handshake)
+            elif problem is None:
+                self._finish(handshake)
+            else:
+                self._await_client(handshake)
+        self._schedule_step()
+
+    def _allocate(self, handshake: Handshake) -> None:
+        if len(self._begun) >= LIMITS.handshakes:
+            for other in self._begun.values():
+                if not other.is_queued:
+                    self._end(other)  # its client has been silent for longest
+                    break
+        if self._thread is None:
+            self._thread = Thread(target=self._run, name="handshakes", daemon=True)
+            self._thread.start()
+        self._begun[handshake.sock.fileno()] = handshake
+        handshake.tls = self._certificates.context().wrap_bio(
+            handshake.incoming, handshake.outgoing, server_side=True
+        )
+
+    def _send(self, handshake: Handshake) -> bool:
+        """Send our part of the handshake. Ends it when the socket does not take that, because a new
+        socket has room for these few KiB."""
+        data = handshake.outgoing.read()
+        try:
+            if not data or handshake.sock.send(data) == len(data):
+                return True
+        except OSError:
+            pass
+        self._end(handshake)
+        return False
+
+    def _finish(self, handshake: Handshake) -> None:
+        tls = handshake.tls
+        assert tls is not None
+        origin = handshake.origin
+        certificate = tls.getpeercert(binary_form=True)
+        if certificate is not None:
+            try:
+                origin = msgspec.structs.replace(origin, user=self._user_of(certificate))
+            except ValueError as error:
+                self._failed(origin, str(error))
+                self._end(handshake)
+                return
+        self._forget(handshake)
+        stream = TlsStream(
+            handshake.sock, self._loop, tls, handshake.incoming, handshake.outgoing, self._received
+        )
+        self._opened(stream, origin)
+
+    def _forget(self, handshake: Handshake) -> None:
+        fd = handshake.sock.fileno()
+        del self._all[fd]
+        self._begun.pop(fd, None)
+
+    def _end(self, handshake: Handshake) -> None:
+        self._forget(handshake)
+        self._loop.remove_reader(handshake.sock.fileno())
+        handshake.sock.close()
+
+    def expire(self) -> None:
+        """Close the connections whose clients have taken too long."""
+        oldest = self._loop.time() - LIMITS.handshake_ms / 1000
+        self._end_late(deque(takewhile(lambda each: each.since <= oldest, self._all.values())))
+
+    def _end_late(self, late: deque[Handshake]) -> None:
+        """Close the first of these connections that still waits for its client. The next iteration
+        of the loop closes the next one."""
+        while late:
+            handshake = late.popleft()
+            is_pending = self._all.get(handshake.sock.fileno()) is handshake
+            if is_pending and not handshake.is_queued:
+                self._end(handshake)
+                self._loop.call_soon(self._end_late, late)
+                return
+
+    def close(self) -> None:
+        self._queue.clear()
+        self._work.put(None)
+        for handshake in list(self._all.values()):
+            self._end(handshake)
+
+
+_CAUSES: Final = {
+    "SSLV3_ALERT_CERTIFICATE_EXPIRED": "it says that the broker's certificate has expired",
+    "TLSV1_ALERT_UNKNOWN_CA": "it does not trust the CA of the broker's certificate",
+    "SSLV3_ALERT_BAD_CERTIFICATE": "it refuses the broker's certificate, which may be for another "
+    "host",
+    "SSLV3_ALERT_CERTIFICATE_UNKNOWN": "it refuses the broker's certificate",
+    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "it has shown no certificate, and "
+    "ssl.client.auth=required",
+    "UNSUPPORTED_PROTOCOL": "it offers only versions of TLS before 1.2",
+}
+"""By the names that OpenSSL has for errors."""
+
+
+def cause_of(error: ssl.SSLError) -> str:
+    """Why a handshake has failed, as a clause about the client."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return f"its certificate is not valid: {error.verify_message}"
+    name = error.reason or str(error)
+    return _CAUSES.get(name) or f"its TLS handshake has failed: {name.lower().replace('_', ' ')}"

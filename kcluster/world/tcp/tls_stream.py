@@ -1,0 +1,249 @@
+"""The bytes of a TCP connection that are encrypted with TLS. It keeps the rules of `Stream`.
+
+    socket --recv--> incoming BIO --SSLObject--> buffer of the caller
+    socket <--send-- outgoing BIO <--SSLObject-- parts of the caller
+
+`SSLObject` works in memory, which leaves all system calls to this class. An `SSLSocket` would have
+no `sendmsg`, and would keep decrypted bytes that the event loop does not know of.
+
+The caller reads a whole frame with a few calls, so as much is decrypted at once as has arrived. In
+the other direction, `ENCRYPTED_BYTES` are encrypted at a time. What the socket does not take of
+them stays here, because the same bytes cannot be encrypted again. A BIO keeps its memory for as
+long as the connection lasts, so it never gets more than the size of two TLS records.
+
+Files are read and encrypted, which takes ten times the processor time of `sendfile`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import socket
+import ssl
+from collections.abc import Callable
+from typing import Final
+
+from kcluster.core.turn import Buffer
+from kcluster.world.epoll_loop import Loop
+from kcluster.world.tcp.socket_stream import (
+    DISCARD_BYTES,
+    DISCARDS,
+    MORE,
+    FileRange,
+    Parts,
+    WatchedSocket,
+)
+
+RECORD_BYTES: Final = 16 << 10
+"""The largest content of a TLS record (RFC 8446, section 5.1)."""
+
+ENCRYPTED_BYTES: Final = 4 * RECORD_BYTES
+"""How much a connection encrypts before the socket has taken it."""
+
+RECEIVED_BYTES: Final = 16 * RECORD_BYTES
+"""How much is received and decrypted before others get their turn. It takes 0.3 ms."""
+
+
+class TlsStream(WatchedSocket):
+    """Receives and sends the bytes of one connection whose handshake is complete."""
+
+    __slots__ = (
+        "_ciphertext", "_has_ended", "_incoming", "_is_ahead", "_is_armed", "_outgoing",
+        "_plain_size", "_readable", "_received", "_tls",
+    )  # fmt: skip
+
+    turn_bytes = 512 << 10
+    """It takes about 1 ms to encrypt them."""
+
+    def __init__(
+        self,
+        sock: socket.socket,
+        loop: Loop,
+        tls: ssl.SSLObject,
+        incoming: ssl.MemoryBIO,
+        outgoing: ssl.MemoryBIO,
+        received: memoryview,
+    ) -> None:
+        """`received` is memory of `RECEIVED_BYTES` for ciphertext. All connections of a loop can
+        share it, because nothing stays there."""
+        super().__init__(sock, loop)
+        self._tls = tls
+        self._incoming = incoming
+        self._outgoing = outgoing
+        self._received = received
+        self._is_ahead = incoming.pending > 0
+        """Whether there may be content that was received from the socket, and not yet by the
+        caller."""
+        self._is_armed = False
+        self._has_ended = False
+        self._ciphertext: list[Buffer] = []
+        """What the socket has not taken yet."""
+        self._plain_size = 0
+        """The size of the parts that `_ciphertext` was made of."""
+        self._readable: Callable[[], None] = _nothing
+
+    # --- in -------------------------------------------------------------------------------
+
+    def receive(self, buffer: memoryview) -> int:
+        size = self._decrypt(buffer) if self._is_ahead else 0
+        if not size and not self._has_ended:
+            received = self._received
+            # The content of these bytes fits into the buffer, or is less than two records.
+            arrived = self._socket.recv_into(received[: max(len(buffer), RECORD_BYTES)])
+            if not arrived:
+                return 0
+            for begin in range(0, arrived, RECORD_BYTES):
+                self._incoming.write(received[begin : min(begin + RECORD_BYTES, arrived)])
+                if size < len(buffer):
+                    size += self._decrypt(buffer[size:])
+            if self._outgoing.pending > RECORD_BYTES:
+                # Each change of keys that a client requests gets a response with the next data.
+                # Without this limit, a client that only changes keys could fill the memory.
+                raise ConnectionError("too many changes of keys (RFC 8446, section 4.6.3)")
+            if not size and not self._has_ended:
+                raise BlockingIOError
+        if self._is_ahead:
+            self._call_again()
+        return size
+
+    def receive_both(self, first: memoryview, second: memoryview) -> int:
+        size = self.receive(first)
+        if size == len(first) and self._is_ahead:
+            size += self._decrypt(second)
+        return size
+
+    def _decrypt(self, buffer: memoryview) -> int:
+        """Fill the buffer with the content of complete records. Returns the size."""
+        room = len(buffer)
+        size = 0
+        try:
+            while size < room:
+                found: int = self._tls.read(room - size, buffer[size:])  # type: ignore[assignment]
+                if not found:
+                    self._has_ended = True
+                    break
+                size += found
+                if size < room and not self._incoming.pending:
+                    # Another call would say so, too, but with an exception.
+                    self._is_ahead = False
+                    return size
+        except ssl.SSLWantReadError:
+            self._is_ahead = False
+        else:
+            self._is_ahead = True
+        return size
+
+    def _call_again(self) -> None:
+        """The socket does not signal what was received from it already."""
+        if self.is_reading and not self._is_armed:
+            self._is_armed = True
+            self._loop.call_soon(self._read_on)
+
+    def _read_on(self) -> None:
+        self._is_armed = False
+        if self.is_reading and self._is_ahead:
+            self._readable()
+
+    def start_reading(self, readable: Callable[[], None]) -> None:
+        self._readable = readable
+        self.is_reading = True
+        self._loop.add_reader(self._fd, readable)
+        if self._is_ahead:
+            self._call_again()
+
+    # --- out ------------------------------------------------------------------------------
+
+    def send(self, parts: Parts) -> int:
+        return self.send_some(parts, ENCRYPTED_BYTES)
+
+    def send_some(self, parts: Parts, size_max: int) -> int:
+        if not self._ciphertext:
+            found: list[memoryview] = []
+            room = min(size_max, ENCRYPTED_BYTES)
+            for part in parts:
+                if type(part) is FileRange or not room:
+                    break
+                found.append(memoryview(part)[:room])  # type: ignore[arg-type]
+                room -= len(found[-1])
+            self._encrypt(found[0] if len(found) == 1 else memoryview(b"".join(found)))
+        sent = self._transmit(MORE if type(parts[-1]) is FileRange else 0)
+        left = sent
+        while left:
+            first = memoryview(parts[0])  # type: ignore[arg-type]
+            if left < len(first):
+                parts[0] = first[left:]
+                break
+            parts.popleft()
+            left -= len(first)
+        return sent
+
+    def send_file(self, parts: Parts, size_max: int) -> int:
+        part = parts[0]
+        assert type(part) is FileRange, "a buffer comes first"
+        if not self._ciphertext:
+            size = min(part.size, size_max, ENCRYPTED_BYTES)
+            content = os.pread(part.file.fd, size, part.position)
+            if not content:
+                return 0
+            self._encrypt(memoryview(content))
+        sent = self._transmit(0)
+        part.position += sent
+        part.size -= sent
+        if not part.size:
+            parts.popleft()
+        return sent
+
+    def _encrypt(self, content: memoryview) -> None:
+        self._plain_size = len(content)
+        while content:
+            # A client may have asked for smaller records.
+            written = self._tls.write(content[:RECORD_BYTES])
+            self._ciphertext.append(self._outgoing.read())
+            content = content[written:]
+
+    def _transmit(self, flags: int) -> int:
+        """Send all ciphertext, and return the size of its content. Raises BlockingIOError when the
+        socket has not taken all of it. A later call then continues."""
+        waiting = self._ciphertext
+        while waiting:
+            sent = self._socket.sendmsg(waiting, (), flags)
+            while sent:
+                first = memoryview(waiting[0])
+                if sent < len(first):
+                    waiting[0] = first[sent:]
+                    break
+                del waiting[0]
+                sent -= len(first)
+        return self._plain_size
+
+    # --- the end --------------------------------------------------------------------------
+
+    def discard(self) -> None:
+        try:
+            for _ in range(DISCARDS):
+                if not self._socket.recv_into(self._received[:DISCARD_BYTES]):
+                    return
+        except OSError:
+            return
+
+    def close(self) -> None:
+        """Close the connection. The client is told that this is its end, and not an attack that cut
+        the connection (RFC 8446, section 6.1)."""
+        self.stop_reading()
+        self.stop_writing()
+        if not self._ciphertext:
+            send_end(self._socket, self._tls, self._outgoing)
+        self._socket.close()
+
+
+def send_end(sock: socket.socket, tls: ssl.SSLObject, outgoing: ssl.MemoryBIO) -> None:
+    """Send the alert `close_notify`, or the one of an error, if the socket takes it."""
+    with contextlib.suppress(ssl.SSLError):  # it would also wait for the alert of the client
+        tls.unwrap()
+    if outgoing.pending:
+        with contextlib.suppress(OSError):
+            sock.send(outgoing.read())
+
+
+def _nothing() -> None:
+    return
