@@ -8,7 +8,7 @@ from typing import Final
 from kcluster.client.admin import Admin
 from kcluster.client_core.credentials import WITH_PASSWORD
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.signin.scram import credential_of, salted_password
+from kcluster.core.sasl.scram import credential_of, salted_password
 from kcluster.errors import ArgumentError, InvalidInput
 from kcluster.processes.datadir import certificates
 from kcluster.supervisor_client.find import ClusterFile

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from kcluster.core.frequency import EventRateLimit
+from kcluster.core.event_rate_limit import EventRateLimit
 from kcluster.core.traces import Denied, SignInFailed
 
 if TYPE_CHECKING:

@@ -244,7 +244,7 @@ class TopicDeleted(Trace, frozen=True):
 
 class ReadingBegun(Trace, frozen=True):
     """A connection of a client has sent its first Fetch request. A broker reports only some of them
-    if there are many, see `core/frequency.py`."""
+    if there are many, see `core/event_rate_limit.py`."""
 
     client_id: str
     topic: str

@@ -32,7 +32,7 @@ from kcluster.client_core.security_operations import describe_acls_at
 from kcluster.config.principal_rules import parse_rules, user_of
 from kcluster.config.settings import Settings
 from kcluster.core.metadata.acls import Acls, Authorizer, Client
-from kcluster.core.signin.tokens import user_in
+from kcluster.core.sasl.tokens import user_in
 from kcluster.errors import KclusterError, UsageError
 from kcluster.registry.errors import Code, RegistryError
 from kcluster.registry.topic import TOPIC

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcluster.core.frequency import PERIOD_MS, SHOWN, EventRateLimit
+from kcluster.core.event_rate_limit import PERIOD_MS, SHOWN, EventRateLimit
 
 
 def allowed(frequency: EventRateLimit, begin_ms: int, count: int) -> int:

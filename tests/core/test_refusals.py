@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcluster.core.frequency import SHOWN
+from kcluster.core.event_rate_limit import SHOWN
 from kcluster.core.refusals import NAME_CHARACTERS, RECENT_MAX, SAME_MS, Refusals
 from kcluster.core.traces import Denied, SignInFailed
 from kcluster.core.turn import Turn

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final, TypeVar
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.metadata.image import BrokerImage
     from kcluster.core.turn import Origin
 

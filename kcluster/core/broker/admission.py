@@ -30,7 +30,7 @@ from kcluster.wire.bus import servers as bus
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.broker.quotas.quotas import Stopwatch
 
 HELD_REQUESTS: Final = 1000

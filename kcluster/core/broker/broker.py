@@ -26,28 +26,28 @@ from kcluster.core.broker.admission import Admission, LargeDue
 from kcluster.core.broker.bus_requests import BusRequests
 from kcluster.core.broker.checkpoints import CLEAN_SHUTDOWN, Checkpoints
 from kcluster.core.broker.connections import Connections
+from kcluster.core.broker.context import BrokerContext
 from kcluster.core.broker.controller_channel import ControllerChannel, HeartbeatDue, RegisterDue
 from kcluster.core.broker.coordinator_topic import LoadShard, load_shard
-from kcluster.core.broker.delayed_answers import DelayedResponses
+from kcluster.core.broker.delayed_responses import DelayedResponses
+from kcluster.core.broker.fetch_events import FetchEvents
 from kcluster.core.broker.forwards import Forwards
 from kcluster.core.broker.groups import Groups
-from kcluster.core.broker.known import BrokerState
-from kcluster.core.broker.members import Peers
 from kcluster.core.broker.metadata_updates import MetadataUpdates
 from kcluster.core.broker.other_brokers import OtherBrokers
-from kcluster.core.broker.parts import BrokerContext
+from kcluster.core.broker.peers import Peers
+from kcluster.core.broker.pending_work import PendingWork
 from kcluster.core.broker.producer_ids import ProducerIds
 from kcluster.core.broker.quotas.quotas import ClientQuotas, Stopwatch
-from kcluster.core.broker.readers import FetchEvents
 from kcluster.core.broker.refused_first_batches import RefusedFirstBatches
 from kcluster.core.broker.replicas import Replicas
 from kcluster.core.broker.roles import ApplyDue, Roles
 from kcluster.core.broker.shutdown import Shutdown, ShutdownOverdue
+from kcluster.core.broker.state import BrokerState
 from kcluster.core.broker.status import Status
 from kcluster.core.broker.traffic import TrafficCounts
 from kcluster.core.broker.transactional_requests import TransactionalRequests, TryAgain
 from kcluster.core.broker.transactions import Transactions
-from kcluster.core.broker.unsettled import PendingWork
 from kcluster.core.broker.upkeep import Upkeep
 from kcluster.core.coordinators.groups.sessions import SessionsExpired
 from kcluster.core.log.partition_log import Restart
@@ -270,7 +270,7 @@ class BrokerCore:
             return
         self.has_started = True
         if self.state.security.has_acls:
-            from kcluster.core.broker.rights.rights import Authorization  # noqa: PLC0415 - often not needed
+            from kcluster.core.broker.authorization.authorizer import Authorization  # noqa: PLC0415 - often not needed
 
             self.context.authorization = Authorization(self.state)
         # If the process ends without a controlled shutdown from here on, the marker is missing.
@@ -299,10 +299,7 @@ class BrokerCore:
         salt_secret: str,
     ) -> None:
         """Serve only TCP clients that have authenticated. For the arguments see `Authenticator`."""
-        from kcluster.core.broker.sign_in import (  # noqa: PLC0415 - few clusters need it
-            Authenticator,
-            CheckEnded,
-        )
+        from kcluster.core.broker.authentication import Authenticator, CheckEnded  # noqa: PLC0415 - few clusters need it
 
         self.connections.gate_of = Authenticator(
             self.state, self.connections, self.deadlines, random, work, self.admission.serve,

@@ -26,8 +26,8 @@ from kcluster.wire.codec.frame import SIZE, parse_response_header, request_frame
 from kcluster.wire.codec.message import Message, decode
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.known import BrokerState
-    from kcluster.core.broker.members import Peers
+    from kcluster.core.broker.peers import Peers
+    from kcluster.core.broker.state import BrokerState
 
 RESPONSE_MS: Final = 3_000
 """How long a broker waits for a response from another broker."""

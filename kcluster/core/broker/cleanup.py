@@ -19,7 +19,7 @@ from kcluster.wire.bus.cleanup import CleanedLog, CleanedUp, CleanUp, Kept
 
 if TYPE_CHECKING:
     from kcluster.core.broker.compactions import Compactions
-    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.log.partition_log import PartitionLog
     from kcluster.core.replication.replica import Replica
 

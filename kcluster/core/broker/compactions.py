@@ -36,8 +36,8 @@ from kcluster.wire.bus import servers as bus
 
 if TYPE_CHECKING:
     from kcluster.core.broker.checkpoints import Checkpoints
-    from kcluster.core.broker.known import BrokerState
-    from kcluster.core.broker.unsettled import PendingWork
+    from kcluster.core.broker.pending_work import PendingWork
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.replication.replica import Replica
 
 FAILURE_PAUSE: Final = 4

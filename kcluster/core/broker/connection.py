@@ -11,8 +11,8 @@ import msgspec
 from kcluster.wire.security import ANONYMOUS
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.fetch_form import FetchTemplate
-    from kcluster.core.broker.produce_form import ProduceTemplate
+    from kcluster.core.broker.fast_path.fetch_template import FetchTemplate
+    from kcluster.core.broker.fast_path.produce_template import ProduceTemplate
     from kcluster.core.turn import Origin, Part, Turn
 
 OTHER_BROKER: Final = -1

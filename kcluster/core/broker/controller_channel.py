@@ -35,7 +35,7 @@ from kcluster.wire.bus.servers import (
 )
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.replication.leader import LeaderState, Proposal
     from kcluster.core.replication.replica import Replica
 

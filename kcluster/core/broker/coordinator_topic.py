@@ -29,8 +29,8 @@ from kcluster.wire.messages.create_topics import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.forwards import Forwards
-    from kcluster.core.broker.known import BrokerState
-    from kcluster.core.broker.unsettled import PendingWork
+    from kcluster.core.broker.pending_work import PendingWork
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.coordinators.transactions.transaction import Producer
     from kcluster.core.replication.replica import Replica
 

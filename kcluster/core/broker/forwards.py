@@ -2,7 +2,7 @@
 
 A request may be lost with the controller's process, and so may its response. So the broker sends it
 again when the controller has restarted, and when the response is overdue. The controller carries
-out each request once (REP-13, see `core/metadata/answers.py`). Without a response in time, the
+out each request once (REP-13, see `core/metadata/responses.py`). Without a response in time, the
 client gets REQUEST_TIMED_OUT.
 
 The broker decodes each request before it forwards it. So the controller never receives malformed
@@ -28,7 +28,7 @@ from kcluster.wire.error_responses import refusal
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.state import BrokerState
 
 Done = Callable[[Turn, int, memoryview | None], None]
 """(turn, error, response body). There is a body only when the error is 0."""

@@ -22,8 +22,8 @@ from kcluster.wire.messages.create_topics import CreatableTopic
 
 if TYPE_CHECKING:
     from kcluster.core.broker.forwards import Forwards
-    from kcluster.core.broker.known import BrokerState
-    from kcluster.core.broker.unsettled import PendingWork
+    from kcluster.core.broker.pending_work import PendingWork
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.coordinators.groups.settings import GroupSettings
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.coordinators.groups.share import table as share_table
@@ -119,7 +119,7 @@ class Groups(CoordinatorTopic["GroupShard"]):
         result is `refusal(id, error)` where `serve` refuses, or `serve_named` with `needs_id`.
         `respond` gets all results in the order of the parts. `id_of` returns the group id of a
         part; by default, the parts are the ids."""
-        from kcluster.core.broker.combined_answer import CombinedResponse  # noqa: PLC0415 - see above
+        from kcluster.core.broker.combined_response import CombinedResponse  # noqa: PLC0415 - see above
 
         serve = self.serve_named if needs_id else self.serve
 

@@ -12,8 +12,8 @@ from kcluster.basics.model import NO_EPOCH, NO_LEADER, TopicId, TopicPartition
 from kcluster.errors import ApiError, ErrorCode
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.known import BrokerState
-    from kcluster.core.broker.members import Peers
+    from kcluster.core.broker.peers import Peers
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.metadata.image import BrokerImage
     from kcluster.core.replication.leader import LeaderState
     from kcluster.core.replication.replica import Replica

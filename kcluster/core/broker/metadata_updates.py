@@ -22,8 +22,8 @@ from kcluster.core.metadata.image import (
 if TYPE_CHECKING:
     from kcluster.config import LogConfig
     from kcluster.core.broker.compactions import Compactions
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.broker.controller_channel import ControllerChannel
-    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.broker.replicas import Replicas
     from kcluster.core.broker.roles import Roles
     from kcluster.core.replication.streams import OutgoingStreams

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Final
 
 from kcluster.basics.model import COORDINATOR
-from kcluster.core.broker.known import BrokerState
+from kcluster.core.broker.state import BrokerState
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.core.turn import Turn
 from kcluster.errors import ErrorCode

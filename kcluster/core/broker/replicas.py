@@ -27,7 +27,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.config import LogConfig
 from kcluster.core import traces
 from kcluster.core.broker.checkpoints import Checkpoints
-from kcluster.core.broker.known import BrokerState
+from kcluster.core.broker.state import BrokerState
 from kcluster.core.log import damage
 from kcluster.core.log.partition_log import PartitionLog, Restart
 from kcluster.core.log.partition_metadata import FILE_NAME, format_metadata, parse_metadata

@@ -32,9 +32,9 @@ from kcluster.wire.messages import fetch, produce
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.known import BrokerState
-    from kcluster.core.broker.members import Peers
+    from kcluster.core.broker.peers import Peers
     from kcluster.core.broker.refused_first_batches import RefusedFirstBatches
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.turn import Turn
 
 _READING: Final = frozenset({

@@ -12,10 +12,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.basics.limits import LIMITS
-from kcluster.core.broker import repeated_fetch, repeated_produce
 from kcluster.core.broker.apis import handler_of
 from kcluster.core.broker.connection import NAME_CHARACTERS, OTHER_BROKER
 from kcluster.core.broker.connections import NO_BODY, Call
+from kcluster.core.broker.fast_path import repeated_fetch, repeated_produce
 from kcluster.errors import RemoteProtocolError, TooManyElementsError
 from kcluster.wire.apis import APIS, SHARE_ACKNOWLEDGE, SHARE_FETCH
 from kcluster.wire.codec.frame import parse_request_header
@@ -25,7 +25,7 @@ from kcluster.wire.messages.produce import ProduceRequest
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.turn import Turn
 
 

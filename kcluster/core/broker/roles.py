@@ -34,10 +34,10 @@ from kcluster.wire.bus import servers as bus
 
 if TYPE_CHECKING:
     from kcluster.core.broker.controller_channel import ControllerChannel
-    from kcluster.core.broker.known import BrokerState
-    from kcluster.core.broker.members import Peers
+    from kcluster.core.broker.peers import Peers
+    from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.replicas import Replicas
-    from kcluster.core.broker.unsettled import PendingWork
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.metadata.image import Changes
     from kcluster.core.replication.follower import IncomingStreams
     from kcluster.core.replication.streams import OutgoingStreams

@@ -28,8 +28,8 @@ from kcluster.core.turn import Replace, Sync, Synced, Timer, Turn
 if TYPE_CHECKING:
     from kcluster.core.broker.checkpoints import Checkpoints
     from kcluster.core.broker.controller_channel import ControllerChannel
-    from kcluster.core.broker.known import BrokerState
     from kcluster.core.broker.roles import Roles
+    from kcluster.core.broker.state import BrokerState
 
 LEAVE_MS: Final = 5000
 """How long the broker waits until its leaderships have moved to other brokers."""

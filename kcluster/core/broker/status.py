@@ -17,8 +17,8 @@ from kcluster.wire.bus import monitoring
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Connections
-    from kcluster.core.broker.known import BrokerState
     from kcluster.core.broker.replicas import Replicas
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.broker.traffic import TrafficCounts
     from kcluster.core.broker.transactions import Transactions
 

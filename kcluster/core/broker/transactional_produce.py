@@ -29,7 +29,7 @@ from kcluster.wire.records.batches import HEADER_BYTES, read_header
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.broker.verification import Verification
     from kcluster.core.turn import Turn
     from kcluster.wire.messages.produce import ProduceRequest

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from kcluster.basics.model import TRANSACTIONS_TOPIC
 from kcluster.core import traces
 from kcluster.core.broker.coordinator_topic import CoordinatorTopic
-from kcluster.core.frequency import PERIOD_MS, EventRateLimit
+from kcluster.core.event_rate_limit import PERIOD_MS, EventRateLimit
 from kcluster.core.purgatory import Deadlines
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
@@ -22,9 +22,9 @@ from kcluster.wire.messages.create_topics import CreatableTopic
 if TYPE_CHECKING:
     from kcluster.core.broker.bus_requests import BusRequests
     from kcluster.core.broker.forwards import Forwards
-    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.producer_ids import ProducerIds
-    from kcluster.core.broker.unsettled import PendingWork
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.coordinators.shard import ShardLog
     from kcluster.core.coordinators.transactions.shard import TransactionShard
     from kcluster.core.coordinators.transactions.transaction import Transaction

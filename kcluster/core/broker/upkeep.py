@@ -22,9 +22,9 @@ from kcluster.wire.bus.sealing import Seal, Sealed
 
 if TYPE_CHECKING:
     from kcluster.core.broker.checkpoints import Checkpoints
+    from kcluster.core.broker.clock_jump import ClockJump
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.broker.controller_channel import ControllerChannel
-    from kcluster.core.broker.due_work import ClockJump
-    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.broker.replicas import Replicas
     from kcluster.core.broker.roles import Roles
     from kcluster.core.replication.follower import IncomingStreams
@@ -217,7 +217,7 @@ class Upkeep:
         if self._state.is_closing or turn.clock.ahead_ms < message.ahead_ms:
             return
         if self._due is None or self._due.message != message:
-            from kcluster.core.broker.due_work import ClockJump  # noqa: PLC0415 - rarely needed
+            from kcluster.core.broker.clock_jump import ClockJump  # noqa: PLC0415 - rarely needed
 
             work = ClockJump(
                 self._context, self.compactions, self._retain_some, self._expire_producers

@@ -27,7 +27,7 @@ from kcluster.wire.messages.add_partitions_to_txn import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.bus_requests import BusRequests
-    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.broker.transactions import Transactions
     from kcluster.core.coordinators.transactions.transaction import Producer
     from kcluster.core.log.unfinished_transactions import Guard

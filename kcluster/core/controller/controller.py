@@ -30,9 +30,9 @@ from kcluster.core.controller.outbox import ForwardTimer, Outbox
 from kcluster.core.controller.partitions import Partitions
 from kcluster.core.controller.topics import DecisionContext, check_case
 from kcluster.core.metadata import records as r
-from kcluster.core.metadata.answers import KeptResponses
 from kcluster.core.metadata.image import BROKER_RESOURCE, ClusterImage
 from kcluster.core.metadata.metadata_log import MetadataLog
+from kcluster.core.metadata.responses import KeptResponses
 from kcluster.core.traces import ClockAdvanced, Warned
 from kcluster.core.turn import (
     Delete,

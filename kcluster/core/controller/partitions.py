@@ -26,7 +26,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 
 from kcluster.basics.model import NO_LEADER, OFFSETS_TOPIC, TopicPartition
 from kcluster.config import Settings
-from kcluster.core.controller import last_resort
+from kcluster.core.controller import unclean_recovery
 from kcluster.core.controller.decision import Decision
 from kcluster.core.controller.election import ElectionResult, Rules, next_state
 from kcluster.core.controller.reassignment import Assignment
@@ -426,7 +426,7 @@ class Partitions:
             if id in self._reports and self._may_lead(id, key)
         }
         flush = self.settings.topic_text("flush.messages", self._overrides(topic))
-        chosen = last_resort.choose(
+        chosen = unclean_recovery.choose(
             logs,
             able={id for id in logs if self.can_lead(id, key)},
             was_in_sync=distrusted if int(flush) == 1 and not state.recovering else (),

@@ -16,9 +16,9 @@ from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.core.cluster_clock import REAL_TIME
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.acls import Acls
-from kcluster.core.metadata.answers import KeptResponses
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.metadata.quotas import Entity
+from kcluster.core.metadata.responses import KeptResponses
 
 K = TypeVar("K")
 V = TypeVar("V")

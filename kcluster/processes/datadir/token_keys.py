@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-from kcluster.core.signin.keys import Key, read_keys
+from kcluster.core.sasl.keys import Key, read_keys
 from kcluster.errors import UsageError
 
 SETTING = "sasl.oauthbearer.jwks.endpoint.url"

@@ -25,12 +25,7 @@ def missing(image: ClusterImage, security_dir: Path) -> list[Record]:
     in its file, or a new one, which is written there."""
     if ADMIN in image.credentials:
         return []
-    from kcluster.core.signin.scram import (  # noqa: PLC0415 - only at the first start
-        ITERATIONS,
-        SALT_BYTES,
-        credential_of,
-        salted_password,
-    )
+    from kcluster.core.sasl.scram import ITERATIONS, SALT_BYTES, credential_of, salted_password  # noqa: PLC0415 - only at the first start
 
     password = read_password(security_dir, ADMIN)
     if password is None:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from kcluster.core.broker import repeated_produce
 from kcluster.core.broker.apis import produce
 from kcluster.core.broker.controller_channel import ControllerChannel
-from kcluster.core.broker.members import Peers
+from kcluster.core.broker.fast_path import repeated_produce
+from kcluster.core.broker.peers import Peers
 from kcluster.core.log import reading, retention, truncation
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.log_state import LogState

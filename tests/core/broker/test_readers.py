@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.core.broker.readers import SAME_MS
-from kcluster.core.frequency import SHOWN
+from kcluster.core.broker.fetch_events import SAME_MS
+from kcluster.core.event_rate_limit import SHOWN
 from kcluster.core.traces import ReadingBegun
 from kcluster.wire.messages.fetch import FetchPartition
 from tests.core.broker.stage import Stage, fetch, produce

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.broker import repeated_fetch
+from kcluster.core.broker.fast_path import repeated_fetch
 from kcluster.core.turn import Request
 from kcluster.errors import ErrorCode
 from kcluster.wire.codec.frame import request_frame

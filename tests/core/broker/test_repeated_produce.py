@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.broker import repeated_produce
+from kcluster.core.broker.fast_path import repeated_produce
 from kcluster.core.turn import Request
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.produce import ProduceRequest

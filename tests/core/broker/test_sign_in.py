@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from kcluster.basics.limits import LIMITS
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.credentials import ScramMechanism
-from kcluster.core.signin.keys import read_keys
-from kcluster.core.signin.scram import credential_of, salted_password
+from kcluster.core.sasl.keys import read_keys
+from kcluster.core.sasl.scram import credential_of, salted_password
 from kcluster.core.traces import SignInFailed
 from kcluster.core.turn import Request
 from kcluster.errors import ErrorCode

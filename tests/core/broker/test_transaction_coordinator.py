@@ -10,7 +10,7 @@ from kcluster.core.broker.bus_requests import RESPONSE_MS
 from kcluster.core.broker.transactional_requests import BUSY_MS
 from kcluster.core.coordinators.transactions.markers import RETRY_MS
 from kcluster.core.coordinators.transactions.transaction import Producer
-from kcluster.core.frequency import PERIOD_MS, SHOWN
+from kcluster.core.event_rate_limit import PERIOD_MS, SHOWN
 from kcluster.core.metadata import records as r
 from kcluster.core.traces import (
     TransactionAborted,

@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.core.metadata.credentials import ScramMechanism
 from kcluster.core.metadata.snapshot import decode_snapshot, encode_snapshot
-from kcluster.core.signin.scram import credential_of
+from kcluster.core.sasl.scram import credential_of
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages import alter_user_scram_credentials as m
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.metadata.answers import RESPONSES_KEPT
+from kcluster.core.metadata.responses import RESPONSES_KEPT
 from kcluster.errors import ErrorCode
 from kcluster.wire.apis import APIS
 from kcluster.wire.bus import servers as bus

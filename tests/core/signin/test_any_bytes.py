@@ -9,12 +9,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kcluster.core.metadata.credentials import ScramMechanism
-from kcluster.core.signin.exchange import Accepted, Rejected
-from kcluster.core.signin.keys import read_keys
-from kcluster.core.signin.oauth import OauthExchange
-from kcluster.core.signin.plain import PasswordCheck, PlainExchange
-from kcluster.core.signin.scram import ScramExchange
-from kcluster.core.signin.tokens import TokenRules
+from kcluster.core.sasl.exchange import Accepted, Rejected
+from kcluster.core.sasl.keys import read_keys
+from kcluster.core.sasl.oauth import OauthExchange
+from kcluster.core.sasl.plain import PasswordCheck, PlainExchange
+from kcluster.core.sasl.scram import ScramExchange
+from kcluster.core.sasl.tokens import TokenRules
 from tests.core.signin import token_maker
 
 RULES = TokenRules(read_keys(token_maker.key_set()))

@@ -8,7 +8,7 @@ import pytest
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 
-from kcluster.core.signin.keys import RSA, InvalidToken, Key, check_signature, read_keys
+from kcluster.core.sasl.keys import RSA, InvalidToken, Key, check_signature, read_keys
 from tests.core.signin import token_maker as maker
 
 CONTENT = "header.claims"

@@ -9,9 +9,9 @@ import sys
 import pytest
 
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
-from kcluster.core.signin.exchange import Accepted, Challenge, Rejected, StepResult
-from kcluster.core.signin.plain import PasswordCheck, PlainExchange
-from kcluster.core.signin.scram import ScramExchange, credential_of, salted_password
+from kcluster.core.sasl.exchange import Accepted, Challenge, Rejected, StepResult
+from kcluster.core.sasl.plain import PasswordCheck, PlainExchange
+from kcluster.core.sasl.scram import ScramExchange, credential_of, salted_password
 from tests.core.signin import first_messages
 from tests.core.signin.scram_client import ScramClient
 

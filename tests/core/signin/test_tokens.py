@@ -7,10 +7,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from kcluster.core.signin.exchange import Accepted, Challenge, Rejected
-from kcluster.core.signin.keys import InvalidToken, read_keys
-from kcluster.core.signin.oauth import INVALID, OauthExchange
-from kcluster.core.signin.tokens import TokenRules, read_token
+from kcluster.core.sasl.exchange import Accepted, Challenge, Rejected
+from kcluster.core.sasl.keys import InvalidToken, read_keys
+from kcluster.core.sasl.oauth import INVALID, OauthExchange
+from kcluster.core.sasl.tokens import TokenRules, read_token
 from tests.core.signin import first_messages, token_cases
 from tests.core.signin import token_maker as maker
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
-from kcluster.core.signin.keys import InvalidToken, read_keys
-from kcluster.core.signin.tokens import TokenRules, read_token
+from kcluster.core.sasl.keys import InvalidToken, read_keys
+from kcluster.core.sasl.tokens import TokenRules, read_token
 from tests.core.signin import token_maker as maker
 
 REFUSED: Final = "refused"

@@ -23,7 +23,7 @@ from kcluster.wire.apis import APIS
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.turn import Turn
     from kcluster.wire.codec.message import Message
 

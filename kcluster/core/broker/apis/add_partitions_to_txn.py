@@ -15,7 +15,7 @@ from collections.abc import Callable, Set
 from typing import TYPE_CHECKING
 
 from kcluster.basics.model import TopicPartition
-from kcluster.core.broker.combined_answer import CombinedResponse
+from kcluster.core.broker.combined_response import CombinedResponse
 from kcluster.core.broker.transactional_requests import TransactionalRequest
 from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.core.log.producers import EPOCH_FOR_EACH
@@ -33,7 +33,7 @@ from kcluster.wire.messages.add_partitions_to_txn import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.coordinators.transactions.shard import TransactionShard
     from kcluster.core.turn import Turn
 

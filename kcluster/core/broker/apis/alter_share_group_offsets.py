@@ -23,7 +23,7 @@ from kcluster.wire.records.share_state_records import NO_START
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.coordinators.groups.consumer.member import Part
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn

@@ -24,8 +24,8 @@ from kcluster.wire.messages.consumer_group_describe import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.broker.groups import Respond
-    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
     from kcluster.core.coordinators.groups.consumer.member import Part
     from kcluster.core.coordinators.groups.shard import GroupShard

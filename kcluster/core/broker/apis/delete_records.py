@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import NO_EPOCH
 from kcluster.core.broker import leadership
-from kcluster.core.broker.delayed_answers import DelayedResults
+from kcluster.core.broker.delayed_responses import DelayedResults
 from kcluster.core.metadata.image import TOPIC_RESOURCE
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.errors import ApiError, ErrorCode
@@ -36,8 +36,8 @@ from kcluster.wire.messages.delete_records import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.known import BrokerState
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.replication.replica import Replica
     from kcluster.core.turn import Turn
 

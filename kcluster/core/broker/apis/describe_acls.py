@@ -20,7 +20,7 @@ from kcluster.wire.messages.describe_acls import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.turn import Turn
 
 NO_ACLS: Final = (

@@ -24,7 +24,7 @@ from kcluster.wire.messages.describe_client_quotas import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.turn import Turn
 
 EXACT: Final = 0

@@ -19,7 +19,7 @@ from kcluster.wire.messages.describe_cluster import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.metadata.image import BrokerImage
     from kcluster.core.turn import Turn
 

@@ -40,7 +40,7 @@ from kcluster.wire.messages.describe_configs import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.turn import Turn
 
 # The numbers that the protocol uses for Kafka's `ConfigEntry.ConfigSource`.

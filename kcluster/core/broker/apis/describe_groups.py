@@ -23,8 +23,8 @@ from kcluster.wire.messages.describe_groups import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.broker.groups import Respond
-    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 from kcluster.basics.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.core.broker import leadership
 from kcluster.core.broker.apis.list_offsets import LATEST
-from kcluster.core.broker.combined_answer import CombinedResponse
+from kcluster.core.broker.combined_response import CombinedResponse
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus.share_commands import Describe, Result, ShareKey
 from kcluster.wire.messages.describe_share_group_offsets import (
@@ -36,8 +36,8 @@ from kcluster.wire.messages.list_offsets import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.broker.groups import Respond
-    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 

@@ -19,7 +19,7 @@ from kcluster.wire.messages import describe_topic_partitions as wire
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.metadata.image import ClusterImage, TopicImage
     from kcluster.core.turn import Turn
 

@@ -56,7 +56,7 @@ from kcluster.wire.messages.fetch import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.replication.follower_state import FollowerState
     from kcluster.core.replication.leader import LeaderState
     from kcluster.core.replication.replica import Replica

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.core.broker.addresses import address_for
 from kcluster.core.broker.coordinator_topic import CREATED_MS
-from kcluster.core.broker.delayed_answers import Then
+from kcluster.core.broker.delayed_responses import Then
 from kcluster.core.broker.other_brokers import ELECTION_MS
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.find_coordinator import (
@@ -26,8 +26,8 @@ from kcluster.wire.messages.find_coordinator import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.broker.coordinator_topic import CoordinatorTopic
-    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.turn import Turn
 
 GROUP: Final = 0

@@ -26,7 +26,7 @@ from kcluster.wire.messages.list_config_resources import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.metadata.image import ClusterImage
     from kcluster.core.turn import Turn
 

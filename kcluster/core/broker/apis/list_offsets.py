@@ -28,7 +28,7 @@ from kcluster.wire.messages.list_offsets import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.log.partition_log import PartitionLog
     from kcluster.core.replication.leader import LeaderState
     from kcluster.core.turn import Turn

@@ -2,7 +2,7 @@
 
 Versions 0-2. From version 1 on, the client learns when it has to authenticate again (KIP-368).
 Where clients need not authenticate, and after they have done so, the response is
-ILLEGAL_SASL_STATE, as in `KafkaApis`. `core/broker/sign_in.py` does the work.
+ILLEGAL_SASL_STATE, as in `KafkaApis`. `core/broker/authentication.py` does the work.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from kcluster.wire.messages.sasl_authenticate import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.turn import Turn
 
 

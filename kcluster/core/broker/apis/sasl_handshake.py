@@ -2,7 +2,7 @@
 
 Versions 0-1. After version 0, tokens come without headers (KIP-43); after version 1, in
 SaslAuthenticate (KIP-152). Where clients need not authenticate, and after they have done so, the
-response is ILLEGAL_SASL_STATE, as in `KafkaApis`. `core/broker/sign_in.py` does the work.
+response is ILLEGAL_SASL_STATE, as in `KafkaApis`. `core/broker/authentication.py` does the work.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from kcluster.wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHand
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.turn import Turn
 
 

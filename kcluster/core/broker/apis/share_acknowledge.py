@@ -22,7 +22,7 @@ from kcluster.wire.messages.share_acknowledge import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.turn import Turn
 
 

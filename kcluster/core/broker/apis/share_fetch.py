@@ -27,7 +27,7 @@ from kcluster.wire.messages.share_fetch import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.turn import Turn
 
 RECORD_LIMIT: Final = 1

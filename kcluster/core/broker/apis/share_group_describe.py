@@ -21,8 +21,8 @@ from kcluster.wire.messages.share_group_describe import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.broker.groups import Respond
-    from kcluster.core.broker.parts import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.coordinators.groups.share.group import ShareGroup
     from kcluster.core.metadata.image import ClusterImage

@@ -33,7 +33,7 @@ from kcluster.wire.messages.txn_offset_commit import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 

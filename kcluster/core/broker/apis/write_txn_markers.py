@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import NO_EPOCH, OFFSETS_TOPIC
 from kcluster.core.broker import leadership
-from kcluster.core.broker.delayed_answers import DelayedResults
+from kcluster.core.broker.delayed_responses import DelayedResults
 from kcluster.core.coordinators.shard import Phase
 from kcluster.core.log import ages
 from kcluster.errors import ApiError, ErrorCode
@@ -34,7 +34,7 @@ from kcluster.wire.records.markers import Marker, build_marker
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.replication.leader import LeaderState
     from kcluster.core.turn import Turn
 

@@ -11,7 +11,7 @@ import itertools
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from kcluster.core.broker.combined_answer import CombinedResponse
+from kcluster.core.broker.combined_response import CombinedResponse
 from kcluster.core.broker.shares.partition import Run
 from kcluster.core.coordinators.groups.consumer.member import Part
 from kcluster.errors import ApiError, ErrorCode

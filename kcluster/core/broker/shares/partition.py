@@ -41,7 +41,7 @@ from kcluster.core.broker.shares.in_flight import (
 from kcluster.core.broker.shares.selection import Wanted, select
 from kcluster.core.coordinators.shard import CommitTimeout, Done
 from kcluster.core.coordinators.share_state import SNAPSHOT_EPOCHS
-from kcluster.core.frequency import EventRateLimit
+from kcluster.core.event_rate_limit import EventRateLimit
 from kcluster.core.log import ages
 from kcluster.core.traces import Returned
 from kcluster.errors import ApiError, ErrorCode
@@ -51,8 +51,8 @@ from kcluster.wire.messages.share_fetch import AcquiredRecords
 from kcluster.wire.records.share_state_records import NO_START, DeliveryState, ShareSnapshotValue
 
 if TYPE_CHECKING:
+    from kcluster.core.broker.pending_work import PendingWork, Retried
     from kcluster.core.broker.shares.state_topic import StateTopic
-    from kcluster.core.broker.unsettled import PendingWork, Retried
     from kcluster.core.coordinators.groups.share.settings import ShareSettings
     from kcluster.core.purgatory import Deadlines
     from kcluster.core.replication.replica import Replica

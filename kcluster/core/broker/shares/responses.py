@@ -10,8 +10,8 @@ from kcluster.wire.messages.share_acknowledge import LeaderIdAndEpoch, NodeEndpo
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
-    from kcluster.core.broker.known import BrokerState
-    from kcluster.core.broker.members import Peers
+    from kcluster.core.broker.peers import Peers
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.coordinators.groups.consumer.member import Part
 
 T = TypeVar("T")

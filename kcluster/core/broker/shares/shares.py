@@ -24,8 +24,8 @@ from kcluster.wire.bus.share_commands import Command, Result, ShareKey
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
-    from kcluster.core.broker.known import BrokerState
-    from kcluster.core.broker.unsettled import PendingWork
+    from kcluster.core.broker.pending_work import PendingWork
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.replication.replica import Replica
     from kcluster.core.turn import Turn
     from kcluster.wire.bus.monitoring import SharePartitionState

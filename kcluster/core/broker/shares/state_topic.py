@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 from kcluster.basics.model import NO_LEADER, SHARE_STATE_TOPIC, topic_id_text
 from kcluster.config import TOPIC_SETTINGS
 from kcluster.core.broker import leadership
-from kcluster.core.broker.combined_answer import CombinedResponse
+from kcluster.core.broker.combined_response import CombinedResponse
 from kcluster.core.broker.coordinator_topic import CoordinatorTopic
 from kcluster.core.coordinators.share_state import ShareStateShard
 from kcluster.core.purgatory import Deadlines, Later
@@ -27,9 +27,9 @@ from kcluster.wire.bus.share_commands import Command, Initialize, Result, ShareK
 if TYPE_CHECKING:
     from kcluster.core.broker.bus_requests import BusRequests
     from kcluster.core.broker.forwards import Forwards
-    from kcluster.core.broker.known import BrokerState
-    from kcluster.core.broker.members import Peers
-    from kcluster.core.broker.unsettled import PendingWork
+    from kcluster.core.broker.peers import Peers
+    from kcluster.core.broker.pending_work import PendingWork
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.coordinators.shard import ShardLog
     from kcluster.core.turn import Received, Turn
     from kcluster.wire.messages.create_topics import CreatableTopic

@@ -14,7 +14,7 @@ from kcluster.basics.limits import LIMITS
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.credentials import ScramMechanism
-from kcluster.core.signin.scram import credential_of
+from kcluster.core.sasl.scram import credential_of
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,

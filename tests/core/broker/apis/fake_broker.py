@@ -10,8 +10,8 @@ from typing import Any
 
 from kcluster.config import Settings
 from kcluster.core.broker.connection import Connection
-from kcluster.core.broker.known import BrokerState
 from kcluster.core.broker.other_brokers import OtherBrokers
+from kcluster.core.broker.state import BrokerState
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import ON_THE_BUS, Turn

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.core.broker.rights.needs import NEEDS, Need
+from kcluster.core.broker.authorization.needs import NEEDS, Need
 from kcluster.wire.acl import OPERATIONS
 from kcluster.wire.api_gaps import GAPS
 from kcluster.wire.apis import APIS, Api

@@ -15,8 +15,8 @@ from typing import Final
 
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.refusals import NAME_CHARACTERS
-from kcluster.core.signin.exchange import Accepted, Rejected
-from kcluster.core.signin.scram import HASHES, credential_of, pretended
+from kcluster.core.sasl.exchange import Accepted, Rejected
+from kcluster.core.sasl.scram import HASHES, credential_of, pretended
 
 INVALID: Final = "Authentication failed: Invalid username or password"
 """What Kafka tells the client. Programs may look for it."""

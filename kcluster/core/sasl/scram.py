@@ -24,7 +24,7 @@ from typing import Final
 
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.refusals import NAME_CHARACTERS
-from kcluster.core.signin.exchange import Accepted, Challenge, Rejected, StepResult
+from kcluster.core.sasl.exchange import Accepted, Challenge, Rejected, StepResult
 
 ITERATIONS: Final = 4096
 """How often a new password is hashed, as by Kafka's tools."""

@@ -19,7 +19,7 @@ from kcluster.core.turn import Turn
 
 if TYPE_CHECKING:
     from kcluster.core.broker.compactions import Compactions
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.coordinators.shard import Shard
 
 Retain = Callable[[list[TopicPartition], Turn], list[TopicPartition]]

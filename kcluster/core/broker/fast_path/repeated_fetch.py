@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import NO_EPOCH
 from kcluster.core.broker import leadership
-from kcluster.core.broker.fetch_form import EXAMPLE_OFFSET, OFFSET, FetchTemplate
+from kcluster.core.broker.fast_path.fetch_template import EXAMPLE_OFFSET, OFFSET, FetchTemplate
 from kcluster.errors import CorruptLogError
 from kcluster.wire.codec.frame import KIND, SIZE
 from kcluster.wire.codec.message import encode
@@ -24,7 +24,7 @@ from kcluster.wire.messages.fetch import FetchRequest
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.turn import Turn
 
 TEMPLATES_MAX: Final = 8

@@ -14,7 +14,7 @@ from kcluster.basics.model import COORDINATOR
 from kcluster.core.turn import Received, Turn
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.state import BrokerState
 
 
 class Peers:

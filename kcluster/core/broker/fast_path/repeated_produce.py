@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.core.broker import leadership
 from kcluster.core.broker.apis import produce
-from kcluster.core.broker.produce_form import ProduceTemplate
+from kcluster.core.broker.fast_path.produce_template import ProduceTemplate
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.apis import APIS
@@ -30,7 +30,7 @@ from kcluster.wire.messages.produce import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
-    from kcluster.core.broker.parts import BrokerContext
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.log.partition_log import Appended
     from kcluster.core.turn import Part, Turn
 

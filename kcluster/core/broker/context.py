@@ -9,27 +9,27 @@ from typing import TYPE_CHECKING
 import msgspec
 
 if TYPE_CHECKING:
+    from kcluster.core.broker.authorization.authorizer import Authorization
     from kcluster.core.broker.bus_requests import BusRequests
     from kcluster.core.broker.connection import Connection
     from kcluster.core.broker.connections import Call, Connections
-    from kcluster.core.broker.delayed_answers import DelayedResponses
+    from kcluster.core.broker.delayed_responses import DelayedResponses
+    from kcluster.core.broker.fetch_events import FetchEvents
     from kcluster.core.broker.forwards import Forwards
     from kcluster.core.broker.groups import Groups
-    from kcluster.core.broker.known import BrokerState
-    from kcluster.core.broker.members import Peers
     from kcluster.core.broker.other_brokers import OtherBrokers
+    from kcluster.core.broker.peers import Peers
+    from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.producer_ids import ProducerIds
     from kcluster.core.broker.quotas.quotas import ClientQuotas
-    from kcluster.core.broker.readers import FetchEvents
     from kcluster.core.broker.refused_first_batches import RefusedFirstBatches
     from kcluster.core.broker.request_faults import RequestFaults
-    from kcluster.core.broker.rights.rights import Authorization
     from kcluster.core.broker.shares.shares import Shares
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.broker.traffic import TrafficCounts
     from kcluster.core.broker.transactional_produce import TransactionalProduce
     from kcluster.core.broker.transactional_requests import TransactionalRequests
     from kcluster.core.broker.transactions import Transactions
-    from kcluster.core.broker.unsettled import PendingWork
     from kcluster.core.broker.verification import Verification
     from kcluster.core.coordinators.groups.consumer.patterns import Sees
     from kcluster.core.purgatory import Deadlines

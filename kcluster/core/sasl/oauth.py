@@ -14,9 +14,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from kcluster.core.signin.exchange import Accepted, Challenge, Rejected
-from kcluster.core.signin.keys import InvalidToken
-from kcluster.core.signin.tokens import TokenRules, read_token
+from kcluster.core.sasl.exchange import Accepted, Challenge, Rejected
+from kcluster.core.sasl.keys import InvalidToken
+from kcluster.core.sasl.tokens import TokenRules, read_token
 
 _FIRST: Final = re.compile(
     r"n,(?:a=(?P<authorized>(?:[\x01-+\--<>-\x7f]|=2C|=3D)+))?,\x01"

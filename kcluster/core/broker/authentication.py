@@ -24,19 +24,12 @@ from kcluster.core.broker.connections import NO_BODY, Call
 from kcluster.core.metadata.credentials import ScramMechanism
 from kcluster.core.purgatory import Deadlines, Later
 from kcluster.core.refusals import Refusals
-from kcluster.core.signin.exchange import (
-    Accepted,
-    Challenge,
-    Check,
-    Exchange,
-    Rejected,
-    StepResult,
-)
-from kcluster.core.signin.keys import Key
-from kcluster.core.signin.oauth import OauthExchange
-from kcluster.core.signin.plain import PlainExchange
-from kcluster.core.signin.scram import NONCE_BYTES, ScramExchange
-from kcluster.core.signin.tokens import TokenRules
+from kcluster.core.sasl.exchange import Accepted, Challenge, Check, Exchange, Rejected, StepResult
+from kcluster.core.sasl.keys import Key
+from kcluster.core.sasl.oauth import OauthExchange
+from kcluster.core.sasl.plain import PlainExchange
+from kcluster.core.sasl.scram import NONCE_BYTES, ScramExchange
+from kcluster.core.sasl.tokens import TokenRules
 from kcluster.core.turn import Timer
 from kcluster.errors import ErrorCode, RemoteProtocolError
 from kcluster.wire.apis import API_VERSIONS, APIS, SASL_AUTHENTICATE, SASL_HANDSHAKE
@@ -49,7 +42,7 @@ from kcluster.wire.messages.sasl_handshake import SaslHandshakeResponse
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
     from kcluster.core.broker.connections import Connections
-    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.turn import Part, Turn
 
 _SCRAM: Final = {mechanism.title: mechanism for mechanism in ScramMechanism}

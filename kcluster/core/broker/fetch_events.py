@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from kcluster.core.frequency import EventRateLimit
+from kcluster.core.event_rate_limit import EventRateLimit
 from kcluster.core.traces import ReadingBegun
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
-    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.turn import Turn
     from kcluster.wire.messages.fetch import FetchRequest
 

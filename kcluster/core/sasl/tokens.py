@@ -17,7 +17,7 @@ from typing import Any, Final
 import msgspec
 
 from kcluster.config.values import BLANKS, LONG_MAX
-from kcluster.core.signin.keys import InvalidToken, Key, check_signature, from_base64
+from kcluster.core.sasl.keys import InvalidToken, Key, check_signature, from_base64
 
 LATEST_END_MS: Final = 1 << 42
 """A time in the year 2109. Later ends are moved to it, because Java's clients count the length of

@@ -24,9 +24,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from kcluster.core.broker.authorization.client import ClientAuthorization
+from kcluster.core.broker.authorization.needs import NEEDS, READS_SHARED, Need, Needs
 from kcluster.core.broker.permitted_operations import NOT_ASKED
-from kcluster.core.broker.rights.client import ClientAuthorization
-from kcluster.core.broker.rights.needs import NEEDS, READS_SHARED, Need, Needs
 from kcluster.core.metadata.acls import Authorizer, Client
 from kcluster.core.refusals import Refusals
 from kcluster.errors import ErrorCode
@@ -54,7 +54,7 @@ from kcluster.wire.messages.produce import ProduceRequest
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.known import BrokerState
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.turn import Turn
 
 REPORTED_MAX: Final = 10
