@@ -13,8 +13,7 @@ from kcluster.errors import TimedOut
 from kcluster.tools.bench import topic
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataResponse
 from tests.client.authorities import Authority
-from tests.client.secure_broker import SecureBroker, running
-from tests.client.test_secure_tcp import showing
+from tests.client.secure_broker import SecureBroker, running, showing
 from tests.raw_connection import Connection
 
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.live.conftest import cluster, shared_cluster
+from tests.live.clusters import cluster, shared_cluster
 
 if TYPE_CHECKING:
     from playwright.sync_api import Browser, BrowserContext

@@ -15,7 +15,7 @@ import pytest
 
 from tests.browser.surroundings import Network, Stranger, running
 from tests.commands import kcluster
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 from tests.live.web_server import WebServer, has_ended, until, web_server
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from kcluster.tools.chaos import kills
 from kcluster.tools.chaos.kills import KillPlan
 from kcluster.wire.bus import control as c
 from tests.client.made_up_journal import MadeUpJournal
-from tests.observe.test_timeline import begun, image
+from tests.observe.failovers import begun, image
 
 
 class FakeFailover:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import io
 import json
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -20,6 +19,7 @@ from kcluster.client.transport.connect import Target
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import saved_file
 from kcluster.supervisor_client.saved import SavedCluster
+from tests.cli.prompts import answer
 from tests.client.secure_broker import SecureBroker, running
 
 COMMANDS = dict(parameters.commands_in(loader.commands()))
@@ -78,12 +78,6 @@ def reached(run: Run, monkeypatch: pytest.MonkeyPatch) -> list[Target]:
 
     monkeypatch.setattr(Target, "reach", stop)
     return targets
-
-
-def answer(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
-    """Make standard input a terminal on which the user types this."""
-    terminal = SimpleNamespace(isatty=lambda: True, readline=io.StringIO(text).readline)
-    monkeypatch.setattr("sys.stdin", terminal)
 
 
 def test_a_read_only_name_refuses_every_change(

@@ -4,30 +4,15 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterator
-from typing import Any
 
 import pytest
 
 from kcluster.basics import command_hints
 from kcluster.cli import main
-from kcluster.cli.framework import loader
+from tests.cli.parsing import ALL, ROOT, parse
 from tests.pages import PAGES, blocks
 
 WIDTH_MAX = 100
-
-
-def commands(made: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
-    """The names of all commands, such as ("up",) and ("topic", "create")."""
-    if not hasattr(made, "commands"):
-        yield path
-        return
-    for name, below in made.commands.items():
-        yield from commands(below, (*path, name))
-
-
-ROOT: Any = loader.commands()
-ALL = sorted(commands(ROOT))
 
 
 def examples(path: tuple[str, ...]) -> list[list[str]]:
@@ -55,15 +40,6 @@ def test_help_fits_and_has_examples_that_parse(
     assert any(tuple(words[: len(path)]) == path for words in found), "no example of its own"
     for words in found:
         parse(words)
-
-
-def parse(words: list[str]) -> None:
-    """Raise an error for an unknown option, an invalid value or a missing argument."""
-    made, rest = ROOT, words
-    while hasattr(made, "commands"):
-        assert rest and rest[0] in made.commands, words
-        made, rest = made.commands[rest[0]], rest[1:]
-    made.make_context(made.name, list(rest))
 
 
 def test_every_command_line_in_the_docs_is_valid() -> None:

@@ -13,8 +13,7 @@ from kcluster.cli.records import options
 from kcluster.errors import ErrorCode, UsageError
 from kcluster.processes.datadir.workdir import Workdir
 from tests.client.authorities import Authority
-from tests.client.secure_broker import SecureBroker, running
-from tests.client.test_secure_tcp import showing
+from tests.client.secure_broker import SecureBroker, running, showing
 
 PASSWORD = "wonderland"
 

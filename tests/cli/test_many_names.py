@@ -15,7 +15,7 @@ from kcluster.cli.framework import kafka
 from kcluster.client_core import operations
 from kcluster.errors import EXIT_UNKNOWN, ErrorCode, UsageError
 from kcluster.wire.messages import delete_topics as dt
-from tests.client_core.test_admin import AdministeredLists, run
+from tests.client_core.administered import AdministeredLists, run
 
 NAMES = [f"topic-{number}" for number in range(30)]
 

@@ -17,7 +17,7 @@ from kcluster.errors import UsageError
 from kcluster.observe.files import jsonl
 from kcluster.registry.schema_records import Decoder, encoding_parser
 from kcluster.wire.records.batches import Record
-from tests.cli.test_changes import answer
+from tests.cli.prompts import answer
 from tests.client.secure_broker import SecureBroker
 from tests.client.secure_broker import running as running_broker
 from tests.registry.served import Registry, record, running

@@ -19,7 +19,7 @@ from kcluster.cli.framework.foreign_commands import (
     WORDS,
 )
 from kcluster.cli.framework.suggest import Commands, unknown_command
-from tests.cli.test_help import ALL, ROOT
+from tests.cli.parsing import ALL, ROOT
 
 KNOWN = Commands(ROOT)
 

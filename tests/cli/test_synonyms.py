@@ -14,7 +14,7 @@ from kcluster.cli import main
 from kcluster.cli.framework import changes
 from kcluster.cli.framework.options import process_ids
 from kcluster.errors import UsageError
-from tests.cli.test_help import ALL
+from tests.cli.parsing import ALL
 
 
 @pytest.fixture(autouse=True)

@@ -13,9 +13,9 @@ from kcluster.core import traces as t
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.wire.bus.events import to_line
 from tests.client.made_up_journal import MadeUpJournal
-from tests.observe.test_causes import history
-from tests.observe.test_rebalances import two_members
-from tests.observe.test_shares import poisoned
+from tests.observe.histories import history
+from tests.observe.rebalances import two_members
+from tests.observe.shares import poisoned
 
 
 def test_a_crash_is_named_although_its_elections_are_gone(

@@ -18,8 +18,7 @@ from cryptography.hazmat.primitives.serialization import pkcs12
 from kcluster.supervisor_client import pasted_settings
 from kcluster.supervisor_client.client_settings import ClientSettings
 from tests.client.authorities import Authority
-from tests.client.secure_broker import SecureBroker, running
-from tests.client.test_secure_tcp import showing
+from tests.client.secure_broker import SecureBroker, running, showing
 
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule"
 

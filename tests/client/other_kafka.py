@@ -18,7 +18,7 @@ from kcluster.wire.messages import list_transactions as lt
 from kcluster.wire.messages import offset_commit as oc
 from kcluster.wire.messages import offset_fetch as of
 from kcluster.wire.messages import streams_group_describe as st
-from tests.client_core.test_group_operations import COORDINATOR, Coordinated
+from tests.client_core.coordinated import COORDINATOR, Coordinated
 
 KAFKA_2_8 = {
     "FindCoordinator": 3, "ListGroups": 4, "ListOffsets": 6, "ListTransactions": -1,

@@ -10,6 +10,7 @@ import hmac
 import os
 import socket
 import ssl
+import tempfile
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -31,6 +32,7 @@ from kcluster.wire.messages.sasl_authenticate import (
     SaslAuthenticateResponse,
 )
 from kcluster.wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
+from tests.client.authorities import Issued
 
 METADATA, HANDSHAKE, API_VERSIONS, AUTHENTICATE = 3, 17, 18, 36
 SERVED = {METADATA: 8, HANDSHAKE: 1, API_VERSIONS: 2, AUTHENTICATE: 1}
@@ -180,3 +182,16 @@ def running(broker: SecureBroker) -> Iterator[SecureBroker]:
             accepting.join(10)
     for thread in threads:
         thread.join(10)
+
+
+def showing(issued: Issued, client_authority: Issued | None = None) -> ssl.SSLContext:
+    """How a broker uses this certificate. With an authority, it wants client certificates."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    with tempfile.NamedTemporaryFile("w", suffix=".pem") as file:
+        file.write(issued.key_pem() + issued.pem)
+        file.flush()
+        context.load_cert_chain(file.name)
+    if client_authority is not None:
+        context.verify_mode = ssl.CERT_REQUIRED
+        context.load_verify_locations(cadata=client_authority.pem)
+    return context

@@ -14,8 +14,7 @@ from kcluster.errors import ArgumentError, UsageError
 from kcluster.supervisor_client.find import BrokerEntry, ClusterFile
 from kcluster.wire.security import Security
 from tests.client.authorities import Authority
-from tests.client.secure_broker import SecureBroker, running
-from tests.client.test_secure_tcp import showing
+from tests.client.secure_broker import SecureBroker, running, showing
 
 
 @pytest.fixture

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import random
-import ssl
-import tempfile
 from collections.abc import Iterator
 
 import pytest
@@ -18,8 +16,8 @@ from kcluster.client.transport.secure_tcp import SecureTcpTransport
 from kcluster.errors import UsageError
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.metadata import MetadataRequest
-from tests.client.authorities import Authority, Issued
-from tests.client.secure_broker import AUTHENTICATE, METADATA, SecureBroker, running
+from tests.client.authorities import Authority
+from tests.client.secure_broker import AUTHENTICATE, METADATA, SecureBroker, running, showing
 
 MECHANISMS = ("SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER")
 
@@ -33,19 +31,6 @@ def authority() -> Authority:
 def broker() -> Iterator[SecureBroker]:
     with running(SecureBroker(passwords={"alice": "wonder, land=1"})) as broker:
         yield broker
-
-
-def showing(issued: Issued, client_authority: Issued | None = None) -> ssl.SSLContext:
-    """How a broker uses this certificate. With an authority, it wants client certificates."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    with tempfile.NamedTemporaryFile("w", suffix=".pem") as file:
-        file.write(issued.key_pem() + issued.pem)
-        file.flush()
-        context.load_cert_chain(file.name)
-    if client_authority is not None:
-        context.verify_mode = ssl.CERT_REQUIRED
-        context.load_verify_locations(cadata=client_authority.pem)
-    return context
 
 
 def topics(broker: SecureBroker, security: ClientSecurity | None) -> list[str]:

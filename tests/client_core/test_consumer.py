@@ -15,34 +15,9 @@ from kcluster.wire.records.batches import Record, build_batch, crc_of
 from kcluster.wire.records.compression import Compression
 from kcluster.wire.records.search import Search
 from tests.client_core.cluster_of_lists import ClusterOfLists, old_message
+from tests.client_core.consuming import consumer, filled, read
 
 TP = TopicPartition("orders", 0)
-
-
-def filled(partitions: int = 1, batches: int = 10, seed: int = 0) -> ClusterOfLists:
-    """A cluster with records in `orders`: three in each batch, with the timestamp 100 * offset."""
-    cluster = ClusterOfLists(seed)
-    cluster.create("orders", partitions)
-    for log in cluster.logs.values():
-        for _ in range(batches):
-            first = log.end_offset
-            log.add(*(Record(b"%d" % i, timestamp=i * 100) for i in range(first, first + 3)))
-    return cluster
-
-
-def consumer(**settings: int) -> ConsumerCore:
-    return ConsumerCore(Exchange([1, 2, 3], Patience(topic_ms=500)), ConsumerSettings(**settings))
-
-
-def read(cluster: ClusterOfLists, core: ConsumerCore, steps: int = 2000) -> list[int]:
-    """Read to the end, and return the offsets in the order in which they were returned."""
-    out: list[int] = []
-    for _ in range(steps):
-        cluster.step(core)
-        out += [consumed.record.offset for consumed in core.take()]
-        if not core.has_records and (core.problems or core.is_at_end()):
-            return out
-    raise AssertionError("the consumer never came to the end")
 
 
 @pytest.mark.parametrize(

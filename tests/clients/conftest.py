@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.live.conftest import CONSUMER_GROUP_OPTIONS, LiveCluster, cluster, topic
+from tests.live.clusters import CONSUMER_GROUP_OPTIONS, LiveCluster, cluster, topic
 
 __all__ = ["cluster", "topic"]
 

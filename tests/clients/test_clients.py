@@ -6,18 +6,16 @@ import json
 import os
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 
 from tests.clients import differences, install, leaders, steps
+from tests.clients.expectations import EXPECTED
 from tests.clients.releases import RELEASES, Release
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 from tests.live.killing import KclusterBrokers, PeerBrokers
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(install.INSTALL_S + 2 * steps.TIMEOUT_S)]
-
-EXPECTED = Path(__file__).parent / "expected"
 
 
 def with_kcluster(command: list[str], prefix: str, cluster: LiveCluster) -> steps.Results:

@@ -6,8 +6,8 @@ from itertools import takewhile
 from pathlib import Path
 
 from tests.clients import differences
+from tests.clients.expectations import EXPECTED
 from tests.clients.releases import RELEASES
-from tests.clients.test_clients import EXPECTED
 
 PAGE = Path(__file__).parents[2] / "docs" / "clients.md"
 

@@ -16,12 +16,8 @@ NAME is also the client id. The programs print each result as `tests/clients/__i
 
 from __future__ import annotations
 
-import json
 import re
-import subprocess
-import threading
-from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -30,24 +26,16 @@ import pytest
 from kcluster.client import Consumer, Producer
 from kcluster.wire.bus import control as c
 from tests.clients import install
-from tests.clients.releases import RELEASES, Release
-from tests.live.conftest import LiveCluster
-from tests.live.test_commands import ok
+from tests.clients.programs import LATEST, PROGRAMS, Program
+from tests.clients.releases import Release
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import ok
 from tests.pages import DOCS
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(install.INSTALL_S)]
 
-PROGRAMS = {
-    "confluent-kafka": "python/confluent_faults.py",
-    "Java": "java/Faults.java",
-    "KafkaJS": "node/kafkajs_faults.mjs",
-    "franz-go": "go/franz_faults.go",
-}
-LATEST = {release.client: release for release in RELEASES if release.client in PROGRAMS}
 ACTIONS = {"a program that writes": "produce", "a program that reads": "consume"}
 COPIES = {"written once": 1, "written twice": 2}
-PATIENCE_S = 60
-"""For the next result."""
 
 
 class Row(NamedTuple):
@@ -72,50 +60,6 @@ def rows_for(release: Release) -> Iterator[Row]:
         for cells in rows:
             _, fault, producer = cells[0].split("`")
             yield Row(command + producer.removeprefix(","), fault.split(), cells[column])
-
-
-class Program:
-    """A running program, and what it has printed."""
-
-    def __init__(self, command: list[str], bootstrap: str, prefix: str = "faults") -> None:
-        self.results: dict[str, list[str]] = defaultdict(list)
-        """By the name in the command."""
-        self._news = threading.Condition()
-        self._process = subprocess.Popen(
-            [*command, bootstrap, prefix],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            text=True,
-        )
-        self._reader = threading.Thread(target=self._read)
-
-    def __enter__(self) -> Program:
-        self._reader.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._process.kill()
-        self._reader.join()
-        with self._process:
-            pass
-
-    def _read(self) -> None:
-        assert self._process.stdout is not None
-        for line in self._process.stdout:
-            printed = json.loads(line)
-            with self._news:
-                self.results[printed["step"]].append(printed["result"])
-                self._news.notify()
-
-    def begin(self, name: str, command: str) -> None:
-        print(name, command, file=self._process.stdin, flush=True)
-
-    def wait(self, names: Iterable[str]) -> None:
-        """Until each of these commands has a result."""
-        with self._news:
-            silent = set(names)
-            while silent := silent - self.results.keys():
-                assert self._news.wait(PATIENCE_S), f"no result of {silent}"
 
 
 @pytest.mark.parametrize("client", PROGRAMS)

@@ -18,8 +18,8 @@ import pytest
 from kcluster.client import Consumer
 from tests.clients import install
 from tests.clients.releases import Release
-from tests.live.client_suite.conftest import wait_until
-from tests.live.conftest import LiveCluster
+from tests.live.client_ways import wait_until
+from tests.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(install.INSTALL_S)]
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.clients import differences
 from tests.clients.answers import answers
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(120)]
 

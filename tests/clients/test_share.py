@@ -15,9 +15,9 @@ import pytest
 
 from kcluster.client import Admin, Producer
 from tests.clients import differences, install
+from tests.clients.programs import LATEST, PATIENCE_S, Program
 from tests.clients.share_answers import answers
-from tests.clients.test_faults import LATEST, PATIENCE_S, Program
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 from tests.live.rights_table import wait
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(install.INSTALL_S)]

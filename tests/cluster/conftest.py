@@ -2,20 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from tests.cluster.fixtures import cluster, used_cluster
 
-import pytest
-
-from kcluster import Cluster
-
-
-@pytest.fixture(scope="session")
-def used_cluster(live_home: object) -> Iterator[Cluster]:
-    with Cluster() as cluster:
-        yield cluster
-
-
-@pytest.fixture
-def cluster(used_cluster: Cluster) -> Cluster:
-    used_cluster.reset()
-    return used_cluster
+__all__ = ["cluster", "used_cluster"]

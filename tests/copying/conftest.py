@@ -7,7 +7,7 @@ import pytest
 from kcluster.registry.client import RegistryClient
 from kcluster.tools.copy.masks.masking import Masks
 from kcluster.tools.copy.masks.pseudonyms import SECRET_VARIABLE
-from tests.copying.test_masks import SECRET, Read
+from tests.copying.masking import SECRET, Read
 
 
 @pytest.fixture

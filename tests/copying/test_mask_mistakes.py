@@ -12,8 +12,8 @@ from kcluster.registry.client import Entry
 from kcluster.registry.formats.schema import SchemaType
 from kcluster.tools.copy.masks.masking import Doubt, Masks
 from kcluster.wire.records.batches import Record
-from tests.copying.test_masks import ANN, Read, in_json, masked
-from tests.copying.test_schemas import Direct
+from tests.copying.masking import ANN, Read, in_json, masked
+from tests.registry.direct import Direct
 from tests.registry.served import record
 
 ORDER = {

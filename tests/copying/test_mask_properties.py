@@ -18,8 +18,8 @@ from kcluster.registry import values
 from kcluster.registry.client import Entry
 from kcluster.registry.formats.schema import SchemaType
 from kcluster.wire.records.batches import Record
-from tests.copying.test_masks import Read, masked
-from tests.copying.test_schemas import Direct
+from tests.copying.masking import Read, masked
+from tests.registry.direct import Direct
 
 NAMES = ["id", "email", "first_name", "customer", "items", "note", "address", "data"]
 Path = tuple[str, ...]

@@ -7,7 +7,6 @@ import json
 import re
 import traceback
 import uuid
-from collections.abc import Callable
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
@@ -18,27 +17,13 @@ from kcluster.errors import UsageError
 from kcluster.registry import values
 from kcluster.registry.client import Entry
 from kcluster.registry.formats.schema import SchemaType
-from kcluster.tools.copy.masks.masking import Masks
 from kcluster.tools.copy.masks.pseudonyms import SECRET_VARIABLE, Pseudonyms, read_secret
 from kcluster.wire.records.batches import Record
-from tests.copying.test_schemas import Direct
+from tests.copying.masking import ANN, SECRET, Read, in_json, masked
+from tests.registry.direct import Direct
 from tests.registry.served import record
 
-SECRET = "a secret of the tests"
-ANN = "ann@private.org"
 of = Pseudonyms(SECRET.encode()).of
-
-Read = Callable[..., Masks]
-
-
-def masked(masks: Masks, original: Record, topic: str = "t") -> Record:
-    change = masks.for_topic(topic)
-    assert change is not None
-    return change(original)
-
-
-def in_json(masks: Masks, value: object) -> Any:
-    return json.loads(masked(masks, Record(json.dumps(value).encode())).value or b"")
 
 
 def in_schema(read: Read, kind: SchemaType, text: str, rules: str, value: object) -> Any:

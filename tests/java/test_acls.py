@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.core.metadata.test_acls import HOSTS
+from tests.core.metadata.acl_hosts import HOSTS
 from tests.java import tools
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
 

@@ -10,8 +10,8 @@ import pytest
 from confluent_kafka import Producer
 
 from tests.java import tools
-from tests.live.conftest import LiveCluster
-from tests.live.test_administration import write
+from tests.live.administration import write
+from tests.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
 

@@ -18,7 +18,7 @@ from kcluster.client.security import properties
 from kcluster.errors import UsageError
 from tests.client.client_files import PLAIN, cases, encryption
 from tests.java import tools
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.java, pytest.mark.timeout(300)]
 

@@ -13,8 +13,8 @@ import pytest
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
 from tests.java import tools
-from tests.java.test_streams_and_connect import properties, running, wait
-from tests.live.conftest import LiveCluster
+from tests.java.applications import properties, running, wait
+from tests.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
 

@@ -12,8 +12,8 @@ import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from tests.java import tools
-from tests.live.conftest import LiveCluster
-from tests.live.test_compaction import await_compacted, directories
+from tests.live.clusters import LiveCluster
+from tests.live.compaction import await_compacted, directories
 
 pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
 

@@ -10,7 +10,7 @@ import pytest
 
 from tests.java import tools
 from tests.live import killing
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 from tests.live.killing import KclusterBrokers, Writer
 
 pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]

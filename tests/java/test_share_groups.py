@@ -25,10 +25,10 @@ from kcluster.wire.messages.describe_share_group_offsets import (
     DescribeShareGroupOffsetsRequestGroup,
 )
 from tests.java import tools
-from tests.java.test_streams_and_connect import running, wait
+from tests.java.applications import running, wait
 from tests.live import killing
-from tests.live.conftest import LiveCluster
-from tests.live.test_commands import ok
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import ok
 
 pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
 

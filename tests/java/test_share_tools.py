@@ -13,8 +13,8 @@ from confluent_kafka import Producer
 
 from kcluster.client import Admin
 from tests.java import tools
-from tests.java.test_streams_and_connect import running
-from tests.live.conftest import LiveCluster
+from tests.java.applications import running
+from tests.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
 

@@ -4,47 +4,23 @@ from __future__ import annotations
 
 import json
 import socket
-import subprocess
-import time
 from collections import Counter
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import IO, Any
+from typing import Any
 from urllib.request import Request, urlopen
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from tests.java import tools
-from tests.live.conftest import LiveCluster
+from tests.java.applications import properties, running, wait
+from tests.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
 
 GROUPS = ("OffsetCommit", "OffsetFetch", "JoinGroup")
 WORDS = ["the", "quick", "brown", "fox", "jumps", "over", "the", "lazy", "dog", "and", "the", "cat"]
-IN_TIME_S = 90
-
-
-def wait(is_true: Callable[[], object], process: subprocess.Popen[bytes], what: str) -> None:
-    deadline = time.monotonic() + IN_TIME_S
-    while not is_true():
-        assert process.poll() is None, f"ended with {process.returncode} before: {what}"
-        assert time.monotonic() < deadline, f"not in time: {what}"
-        time.sleep(0.05)
-
-
-@contextmanager
-def running(
-    command: list[str], stdout: IO[str] | int | None = None
-) -> Iterator[subprocess.Popen[bytes]]:
-    process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=stdout)
-    try:
-        yield process
-    finally:
-        process.kill()
-        process.communicate()
 
 
 class Counts:
@@ -100,12 +76,6 @@ def test_streams_counts_words_and_restores_its_counts_from_the_changelog(
 
 
 TEXT = "org.apache.kafka.connect.storage.StringConverter"
-
-
-def properties(file: Path, /, **values: object) -> str:
-    """The path of a new properties file; a key's dots are underscores here."""
-    file.write_text("".join(f"{key.replace('_', '.')}={at}\n" for key, at in values.items()))
-    return str(file)
 
 
 def test_connect_carries_lines_from_a_file_into_another(

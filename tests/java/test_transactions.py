@@ -8,9 +8,9 @@ import pytest
 
 from kcluster.basics.model import TopicPartition
 from tests.java import tools
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 from tests.live.hanging import write_hanging_transaction
-from tests.live.test_transactions import ConfluentKafka, committed
+from tests.live.transactional_clients import ConfluentKafka, committed
 
 pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
 

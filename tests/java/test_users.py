@@ -11,8 +11,8 @@ from kcluster.supervisor_client import pasted_settings
 from kcluster.supervisor_client.client_settings import client_settings
 from kcluster.supervisor_client.find import read_cluster
 from tests.java import tools
-from tests.live.conftest import LiveCluster
-from tests.live.test_sign_in import signs_in
+from tests.live.authenticating import signs_in
+from tests.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
 

@@ -17,9 +17,9 @@ from kcluster.client import Admin, Consumer, Producer, TopicPartition
 from tests.commands import kcluster
 from tests.java import tools
 from tests.kafkas.broker import BROKER_ID, Kafka, numbers, running, until
-from tests.live.conftest import LiveCluster
-from tests.live.test_commands import ok
-from tests.live.test_top_terminal import Terminal, terminal
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import ok
+from tests.live.terminals import Terminal, terminal
 
 __all__ = ["terminal"]
 

@@ -14,7 +14,7 @@ from kcluster.tools.learn.conditions import KINDS
 from kcluster.tools.learn.figures import OF_COMMAND, OF_GROUP, OF_PARTITION
 from kcluster.tools.learn.files import SHIPPED, read, read_all, shipped
 from kcluster.tools.learn.lesson import CheckedLesson, Lesson, Step
-from tests.cli.test_help import parse
+from tests.cli.parsing import parse
 from tests.pages import DOCS, blocks
 
 GOOD = """

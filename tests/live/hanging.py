@@ -9,7 +9,7 @@ from kcluster.client import Admin
 from kcluster.wire.messages import produce
 from kcluster.wire.messages.init_producer_id import InitProducerIdRequest
 from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 
 BEFORE_TOPIC_IDS = 11
 """A version of Produce that names topics, and does not add partitions to the transaction."""

@@ -12,7 +12,7 @@ from kcluster.client_core.producer import Failed, ProducerSettings
 from kcluster.supervisor_client.control import BusClient
 from kcluster.wire.messages import elect_leaders
 from tests.live.bus_requests import any_broker
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 
 SEGMENT_BYTES = 1 << 20
 VALUE_BYTES = 30_000

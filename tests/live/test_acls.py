@@ -22,11 +22,12 @@ from confluent_kafka.admin import (
 
 from kcluster import client as k
 from kcluster.client import ApiError, AsyncProducer, ErrorCode, Producer
+from tests.commands import kcluster
 from tests.live import rights_table
+from tests.live.administration import write
 from tests.live.bus_requests import any_broker
-from tests.live.conftest import LiveCluster
-from tests.live.test_administration import write
-from tests.live.test_commands import kcluster, ok
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import ok
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

@@ -8,11 +8,12 @@ from typing import Any
 import pytest
 
 from kcluster.client import Producer
+from tests.commands import kcluster
 from tests.live import killing
-from tests.live.conftest import LiveCluster
+from tests.live.administration import write
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import ok
 from tests.live.killing import KclusterBrokers, Writer
-from tests.live.test_administration import write
-from tests.live.test_commands import kcluster, ok
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

@@ -13,7 +13,6 @@ from confluent_kafka import (
     ElectionType,
     KafkaError,
     KafkaException,
-    Message,
     Producer,
     TopicPartition,
 )
@@ -22,9 +21,6 @@ from confluent_kafka.admin import (
     AclOperation,
     AclPermissionType,
     AdminClient,
-    AlterConfigOpType,
-    ConfigEntry,
-    ConfigResource,
     NewTopic,
     OffsetSpec,
     ResourcePatternType,
@@ -37,11 +33,10 @@ from kafka.errors import InvalidUpdateVersionError
 
 from kcluster.basics.model import COORDINATOR
 from tests.live import killing
-from tests.live.conftest import LiveCluster
+from tests.live.administration import TEN_S, alter, write
+from tests.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
-
-TEN_S = 10.0
 
 
 @pytest.fixture
@@ -56,34 +51,6 @@ def python_admin(cluster: LiveCluster) -> Iterator[Any]:
     client = KafkaAdminClient(bootstrap_servers=cluster.bootstrap.split(","))
     yield client
     client.close()
-
-
-def write(cluster: LiveCluster, topic: str, count: int = 10, size: int = 5, **config: Any) -> None:
-    """One batch for each record. Raises the first refusal."""
-    producer = Producer({"bootstrap.servers": cluster.bootstrap, "acks": "all", **config})
-    for number in range(count):
-        refusals: list[KafkaError] = []
-
-        def delivered(
-            error: KafkaError | None, _: Message, refusals: list[KafkaError] = refusals
-        ) -> None:
-            if error is not None:
-                refusals.append(error)
-
-        producer.produce(topic, b"%d".rjust(size, b" ") % number, on_delivery=delivered)
-        assert producer.flush(TEN_S) == 0
-        if refusals:
-            raise KafkaException(refusals[0])
-
-
-def alter(admin: AdminClient, topic: str, **values: str) -> None:
-    entries = [
-        ConfigEntry(name.replace("_", "."), value, incremental_operation=AlterConfigOpType.SET)
-        for name, value in values.items()
-    ]
-    resource = ConfigResource(ResourceType.TOPIC, topic, incremental_configs=entries)
-    for future in admin.incremental_alter_configs([resource]).values():
-        future.result(TEN_S)
 
 
 # --- DeleteRecords ----------------------------------------------------------------------------

@@ -7,7 +7,7 @@ import pytest
 from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.tools.bench.compare import Target
 from kcluster.tools.bench.workloads import compare, workloads
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 
 pytestmark = pytest.mark.live
 

@@ -16,7 +16,7 @@ from kcluster.cli.framework import changes
 from kcluster.client import Admin, Producer, ShareConsumer
 from kcluster.observe.held_back_texts import held_back_texts
 from tests.commands import kcluster
-from tests.live.conftest import HEALTHY_S, LiveCluster
+from tests.live.clusters import HEALTHY_S, LiveCluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

@@ -18,19 +18,14 @@ import pytest
 
 from kcluster.processes.datadir.workdir import holder, locate
 from tests.commands import COMMAND_S, kcluster
-from tests.live.conftest import LiveCluster
-from tests.processes.conftest import is_alive, wait_until
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import ok
+from tests.processes.toy_clusters import is_alive, wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 
 AWAY_FROM_OTHERS = "29092"
 """A port that no cluster takes of itself, also while its owner is down."""
-
-
-def ok(*words: str) -> str:
-    done = kcluster(*words)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
 
 
 def status(name: str) -> dict[str, object]:

@@ -15,13 +15,13 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client.consumer import Consumer
 from kcluster.client.transport.connect import over_tcp
 from kcluster.client_core.consumer import From, Place
-from kcluster.core.log import checkpoints
 from kcluster.wire.records.batches import Record
 from kcluster.world import platform
 from tests.live import stock_clients
-from tests.live.conftest import POLL_S, LiveCluster
+from tests.live.clusters import LiveCluster
+from tests.live.compaction import DEADLINE_S, await_compacted, directories
 from tests.live.stock_clients import Sent, StockClient
-from tests.processes.conftest import wait_until
+from tests.processes.toy_clusters import wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
 
@@ -32,7 +32,6 @@ CONFIGS = {
     "file.delete.delay.ms": "100",
 }
 KEYS = 200
-DEADLINE_S = 60
 Content = dict[bytes, bytes]
 
 
@@ -91,29 +90,6 @@ class Writing:
                 self.content[key] = value
         assert self._producer.flush(DEADLINE_S) == 0
         assert not self._errors
-
-
-def directories(cluster: LiveCluster, topic: str) -> list[Path]:
-    """Of the partition, on each broker."""
-    return sorted(path for path in cluster.directory.glob(f"*/{topic}-0") if path.is_dir())
-
-
-def is_compacted(directory: Path) -> bool:
-    """Everything that is sealed."""
-    active = max(int(path.stem) for path in directory.glob("*.log"))
-    topic, _, partition = directory.name.rpartition("-")
-    try:
-        told = checkpoints.parse_offsets((directory.parent / checkpoints.FIRST_DIRTY).read_bytes())
-    except FileNotFoundError:
-        return False
-    return told.get(TopicPartition(topic, int(partition))) == active
-
-
-def await_compacted(cluster: LiveCluster, topic: str) -> None:
-    deadline = time.monotonic() + DEADLINE_S
-    while not all(is_compacted(directory) for directory in directories(cluster, topic)):
-        assert time.monotonic() < deadline, "not compacted in time"
-        time.sleep(POLL_S)
 
 
 def read_all(cluster: LiveCluster, topic: str, offset: int = 0) -> list[Record]:

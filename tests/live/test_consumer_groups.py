@@ -12,7 +12,7 @@ from collections.abc import Callable
 import pytest
 
 from kcluster.client import Admin
-from tests.live.conftest import CONSUMER_GROUP_OPTIONS, LiveCluster
+from tests.live.clusters import CONSUMER_GROUP_OPTIONS, LiveCluster
 from tests.live.group_members import CLASSIC, CONSUMER, Member
 from tests.live.group_run import Run, new_topic, quick, run_soundly
 from tests.live.killing import Brokers, KclusterBrokers

@@ -24,9 +24,10 @@ from kcluster.tools.copy.report import Problem, Result, Watcher
 from kcluster.tools.copy.request import Request, Side
 from kcluster.tools.copy.run import Copy
 from kcluster.tools.copy.task import Progress
-from tests.copying.test_schemas import Direct
-from tests.live.conftest import LiveCluster
-from tests.live.test_commands import kcluster, ok
+from tests.commands import kcluster
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import ok
+from tests.registry.direct import Direct
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

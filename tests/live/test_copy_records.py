@@ -12,7 +12,7 @@ from kcluster.client.transport.connect import Target
 from kcluster.tools.copy.records import RecordCopy
 from kcluster.tools.copy.task import TopicTask
 from kcluster.wire.bus import control
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

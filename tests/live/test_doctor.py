@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from tests.live.conftest import LiveCluster
-from tests.live.test_commands import kcluster, ok
+from tests.commands import kcluster
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import ok
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

@@ -6,7 +6,7 @@ import json
 
 from kcluster.client import Producer
 from tests.commands import kcluster
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 
 
 def test_status_with_an_address_shows_leaders_offsets_and_sizes(

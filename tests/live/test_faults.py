@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from tests.live import killing
-from tests.live.conftest import LiveCluster
+from tests.live.clean_runs import assert_clean
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import ok
 from tests.live.killing import Writer
-from tests.live.test_commands import ok
-from tests.live.test_kill_clients import assert_clean
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

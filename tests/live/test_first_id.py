@@ -13,7 +13,7 @@ from confluent_kafka.admin import AdminClient
 from kcluster.basics.model import COORDINATOR
 from kcluster.cli import main
 from kcluster.client import Admin
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
 

@@ -19,8 +19,9 @@ from kcluster.client.share_consumer import ShareConsumer
 from kcluster.client.transport.connect import over_bus, over_tcp
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
 from kcluster.client_core.membership import MembershipSettings
-from tests.live.conftest import LiveCluster
-from tests.live.test_commands import kcluster, ok
+from tests.commands import kcluster
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import ok
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
 

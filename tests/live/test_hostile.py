@@ -12,10 +12,10 @@ import pytest
 
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataResponse
 from tests.live import hostile_bus, hostile_frames
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 from tests.live.hostile import Siege, besiege
 from tests.live.hostile_frames import INPUTS, Target
-from tests.processes.conftest import wait_until
+from tests.processes.toy_clusters import wait_until
 from tests.raw_connection import Connection
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]

@@ -10,7 +10,8 @@ import pytest
 from confluent_kafka import KafkaError, Producer
 
 from tests.live import killing
-from tests.live.conftest import LiveCluster
+from tests.live.clean_runs import assert_clean
+from tests.live.clusters import LiveCluster
 from tests.live.killing import KclusterBrokers, Writer
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
@@ -18,13 +19,6 @@ pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
 
 def brokers_of(cluster: LiveCluster) -> KclusterBrokers:
     return KclusterBrokers(cluster.bootstrap, cluster.control)
-
-
-def assert_clean(cluster: LiveCluster, writer: Writer) -> None:
-    found = killing.audit(cluster.bootstrap, writer)
-    assert found.is_clean, found
-    assert writer.failures == []
-    assert found.read >= len(writer.acknowledged) > 0
 
 
 def test_nothing_acknowledged_is_lost_while_leaders_are_killed(

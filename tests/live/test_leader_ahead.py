@@ -12,9 +12,10 @@ from kcluster.client import Producer
 from kcluster.errors import ApiError
 from kcluster.supervisor_client.find import connect
 from kcluster.tools.chaos.leader_ahead import kill_leader_ahead
+from tests.commands import kcluster
 from tests.live import killing
-from tests.live.conftest import LiveCluster
-from tests.live.test_commands import kcluster, ok
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import ok
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(60)]
 

@@ -13,7 +13,7 @@ import pytest
 
 from kcluster.tools.learn import progress
 from kcluster.tools.learn.files import ENGLISH, SHIPPED, read_all
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 from tests.live.learner import Learner
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]

@@ -15,28 +15,19 @@ from kcluster.errors import UsageError
 from kcluster.observe.process_history import UNKNOWN
 from kcluster.tools.chaos.judges.transactions import ABORTED
 from kcluster.tools.chaos.load.ledger import OK
-from kcluster.tools.chaos.load.load import Load, LoadPlan
+from kcluster.tools.chaos.load.load import Load
 from kcluster.tools.chaos.load.published import loads_of
 from kcluster.tools.chaos.reports.report import Report
 from kcluster.wire.records.batches import Record, batches, build_batch, read_records
 from tests import commands
 from tests.live import killing, planted
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 from tests.live.load_faults import await_acknowledgements, kill_any, kill_with_followers_asleep
+from tests.live.loads import load
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(240)]
 
 Change = Callable[[list[Record]], list[Record]]
-
-
-def load(cluster: LiveCluster, topic: str, **plan: object) -> Load:
-    """One that writes until it is told to stop, and has written something."""
-    wanted = {"partitions": 2, "rate": 2000.0, "duration_s": None, "settle_s": 60.0, **plan}
-    made = Load(LoadPlan(topic=topic, **wanted), cluster.name)  # type: ignore[arg-type]
-    made.prepare()
-    made.start()
-    await_acknowledgements(made, 500)
-    return made
 
 
 def written(cluster: LiveCluster, topic: str) -> Load:

@@ -25,8 +25,9 @@ import pytest
 from kcluster.processes.datadir.workdir import holder, locate
 from kcluster.tools.learn import commands, files
 from kcluster.tui.web import tab
-from tests.live.conftest import LiveCluster
-from tests.live.test_commands import kcluster, ok
+from tests.commands import kcluster
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import ok
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

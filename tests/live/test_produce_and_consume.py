@@ -16,12 +16,12 @@ from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.registry.client import Entry
 from kcluster.registry.formats.schema import SchemaType
 from tests.commands import kcluster, program
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import KCLUSTER
 from tests.registry import served
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 
-KCLUSTER = [sys.executable, "-m", "kcluster.cli.main"]
 READ_COMMITTED = ("--isolation-level", "read_committed")
 
 

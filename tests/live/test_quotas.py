@@ -13,7 +13,7 @@ from confluent_kafka import Consumer, Producer, ThrottleEvent, TopicPartition
 
 from kcluster.wire.messages import alter_client_quotas_request as m
 from tests.live.bus_requests import any_broker
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

@@ -12,7 +12,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 from kcluster.config import RACK_AWARE_SELECTOR
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
 

@@ -18,9 +18,9 @@ from kcluster.errors import UsageError
 from kcluster.tools.chaos.load.load import Load
 from tests import commands
 from tests.live import killing
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 from tests.live.load_faults import await_acknowledgements, kill_any
-from tests.live.test_load import load
+from tests.live.loads import load
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(300)]
 

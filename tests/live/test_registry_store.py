@@ -23,7 +23,7 @@ from kcluster.registry.topic import PARTITION, TOPIC, Position, SchemasTopic
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.names import api_key
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 from tests.registry.in_memory import ask, record
 
 pytestmark = pytest.mark.live

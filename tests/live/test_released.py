@@ -14,8 +14,8 @@ import pytest
 from confluent_kafka.admin import AdminClient
 
 from tests.live import killing
-from tests.live.conftest import LiveCluster
-from tests.live.test_administration import alter
+from tests.live.administration import alter
+from tests.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

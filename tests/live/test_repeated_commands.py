@@ -9,7 +9,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.commands import kcluster
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 
 pytestmark = pytest.mark.live
 

@@ -7,9 +7,10 @@ from typing import Any
 
 import pytest
 
-from tests.live.conftest import LiveCluster
-from tests.live.test_commands import kcluster, ok
-from tests.live.test_verify import write
+from tests.commands import kcluster
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import ok
+from tests.live.filling import write
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

@@ -10,7 +10,7 @@ import pytest
 from kcluster.basics.model import TopicPartition
 from kcluster.client import Acknowledged, Admin, AsyncShareConsumer, Producer, ShareConsumer
 from tests.commands import kcluster
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

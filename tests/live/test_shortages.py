@@ -12,7 +12,7 @@ import pytest
 from kcluster.errors import KclusterError
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataResponse
 from kcluster.world.descriptors import shares
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 from tests.raw_connection import Connection
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(60)]

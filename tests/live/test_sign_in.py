@@ -22,10 +22,12 @@ from kcluster import client as own_client
 from kcluster.errors import ErrorCode
 from kcluster.supervisor_client.passwords import ADMIN, read_password
 from kcluster.world.process_table import rss_bytes
+from tests.commands import kcluster
 from tests.core.signin import token_maker
-from tests.live.conftest import LiveCluster
+from tests.live.authenticating import signs_in
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import ok
 from tests.live.raw_sign_in import RawClient
-from tests.live.test_commands import kcluster, ok
 
 pytestmark = pytest.mark.live
 
@@ -105,15 +107,6 @@ def test_clients_sign_in_again_without_errors(guarded: LiveCluster) -> None:
         assert write(producer, topic) == written
         written += 1
     assert errors == []
-
-
-def signs_in(cluster: LiveCluster, user: str, password: str) -> bool:
-    client = RawClient(cluster.bootstrap.split(",")[0])
-    client.begin(user, password)
-    error = client.end()
-    client.close()
-    assert error in (ErrorCode.NONE, ErrorCode.SASL_AUTHENTICATION_FAILED)
-    return not error
 
 
 def listed() -> dict[str, Any]:

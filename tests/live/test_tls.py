@@ -15,7 +15,7 @@ import pytest
 from kcluster.client import Consumer, Producer
 from kcluster.world.process_table import rss_bytes
 from tests.commands import kcluster
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 
 pytestmark = pytest.mark.live
 

@@ -18,8 +18,8 @@ from kcluster.tui.app import Top
 from kcluster.tui.pages.groups import Groups
 from kcluster.tui.start import make_top
 from tests.commands import program
-from tests.live.conftest import LiveCluster
-from tests.live.test_commands import ok
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import ok
 from tests.tui.picturing import text_of
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]

@@ -8,7 +8,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 from tests.live.web_server import has_ended, until, web_server
 
 pytestmark = pytest.mark.live

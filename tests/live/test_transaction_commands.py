@@ -12,11 +12,11 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client import Admin, Producer
 from kcluster.observe.held_back_texts import held_back_texts
 from kcluster.observe.snapshot import ClusterSnapshot
-from tests.live.conftest import LiveCluster
+from tests.commands import kcluster
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import KCLUSTER, ok
 from tests.live.hanging import write_hanging_transaction
-from tests.live.test_commands import kcluster, ok
-from tests.live.test_produce_and_consume import KCLUSTER
-from tests.live.test_transactions import ConfluentKafka, Fenced
+from tests.live.transactional_clients import ConfluentKafka, Fenced
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

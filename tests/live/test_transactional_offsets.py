@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from tests.live import killing
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 from tests.live.stock_clients import TIMEOUT_S
-from tests.live.test_transactions import AioKafka, KafkaPython, committed
+from tests.live.transactional_clients import AioKafka, KafkaPython, committed
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

@@ -8,9 +8,9 @@ import pytest
 from confluent_kafka import KafkaException, Producer
 
 from tests.live import killing
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 from tests.live.stock_clients import TIMEOUT_S
-from tests.live.test_transactions import committed
+from tests.live.transactional_clients import committed
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
 

@@ -15,12 +15,12 @@ from kcluster.processes.datadir.workdir import locate
 from kcluster.wire.records.batches import HEADER_BYTES
 from tests import commands
 from tests.live import damage
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
+from tests.live.filling import VALUE, write
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
 
 COMPACTED = {"cleanup.policy": "compact", "segment.bytes": "1048576"}
-VALUE = b"v" * 10_000
 
 
 def run(*arguments: str) -> tuple[int, str]:
@@ -31,14 +31,6 @@ def run(*arguments: str) -> tuple[int, str]:
 def verify(name: str) -> tuple[int, dict[str, object]]:
     code, text = run("verify", "-c", name, "-o", "json")
     return code, json.loads(text)
-
-
-def write(bootstrap: str, topic: str, count: int, *, keys: int = 0) -> None:
-    with Producer(over_tcp(bootstrap)) as producer:
-        for number in range(count):
-            key = b"%d" % (number % keys) if keys else None
-            producer.send(topic, VALUE + b"%d" % number, key, partition=0)
-        assert producer.flush(30)
 
 
 @pytest.fixture

@@ -16,8 +16,8 @@ from kcluster.observe.clients import connected_clients
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
 from kcluster.observe.watch import Update, Watch, watch
 from kcluster.supervisor_client.control import UsageError
-from tests.live.conftest import LiveCluster
-from tests.live.test_commands import ok
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import ok
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

@@ -15,8 +15,9 @@ import pytest
 from kcluster.observe.outage_texts import sentence
 from kcluster.observe.outages import Outages
 from kcluster.processes.datadir.journal import read_events
-from tests.live.conftest import LiveCluster
-from tests.live.test_commands import COMMAND_S, kcluster, ok
+from tests.commands import COMMAND_S, kcluster
+from tests.live.clusters import LiveCluster
+from tests.live.command_line import ok
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
 

@@ -35,7 +35,7 @@ from kcluster.wire.messages.incremental_alter_configs import (
     IncrementalAlterConfigsResponse,
 )
 from tests.measure.clusters import parse, reach
-from tests.processes.conftest import wait_until
+from tests.processes.toy_clusters import wait_until
 from tests.raw_connection import Connection, connect_any
 
 MEASURED, COMPACTED = "compaction-cost", "compaction-cost-compacted"

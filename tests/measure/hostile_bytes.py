@@ -17,7 +17,7 @@ import os
 import sys
 from typing import Any
 
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 from tests.live.hostile import Siege, besiege
 from tests.live.hostile_frames import INPUTS
 

@@ -41,7 +41,7 @@ import psutil
 from kcluster.client import Producer
 from kcluster.supervisor_client.passwords import ADMIN
 from kcluster.world.process_table import rss_bytes
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 from tests.live.raw_sign_in import RawClient
 
 COUNT = 1000

@@ -8,12 +8,11 @@ import pytest
 
 from kcluster.basics.model import COORDINATOR, TopicPartition
 from kcluster.core import traces as t
-from kcluster.observe.causes import History, explain
+from kcluster.observe.causes import explain
 from kcluster.observe.process_history import UNKNOWN
 from kcluster.wire.bus.faults import DiskFault
 from tests.client.made_up_journal import NOON_MS, MadeUpJournal, clock
-
-ORDERS = TopicPartition("orders", 0)
+from tests.observe.histories import ORDERS, history
 
 
 def created(journal: MadeUpJournal, at: float = 0) -> None:
@@ -22,12 +21,6 @@ def created(journal: MadeUpJournal, at: float = 0) -> None:
     journal.by(at + 5, 1, t.BecameLeader("orders", 0, 0, 0, 0))
     journal.by(at + 5, 2, t.BecameFollower("orders", 0, 0, 1))
     journal.by(at + 5, 3, t.BecameFollower("orders", 0, 0, 1))
-
-
-def history(journal: MadeUpJournal, tp: TopicPartition = ORDERS) -> History:
-    found = explain(journal.events, tp, clock)
-    assert found is not None
-    return found
 
 
 def tells(journal: MadeUpJournal, golden: str) -> None:

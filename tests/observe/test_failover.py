@@ -18,7 +18,7 @@ from kcluster.wire.bus import control as c
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.events import ClusterEvent
 from tests.client.made_up_journal import MadeUpJournal
-from tests.observe.test_timeline import EPOCHS, fencing, image, returning
+from tests.observe.failovers import EPOCHS, fencing, image, returning
 
 
 class FakeSupervisor:

@@ -4,14 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.basics.model import COORDINATOR
-from kcluster.core.metadata import records
-from kcluster.core.metadata.image import ClusterImage
 from kcluster.observe.build_status import BrokerReport, build_snapshot
 from kcluster.observe.shortages import shortage_texts
-from kcluster.wire.bus import control as c
 from kcluster.wire.bus.monitoring import Counters, Shortage, Traffic
-from kcluster.wire.bus.servers import ProcessState
+from tests.observe.descriptions import described, image_of
 
 
 @pytest.mark.parametrize(
@@ -28,23 +24,6 @@ def test_a_shortage_is_reported_with_its_remedy(shortage: Shortage, what: str, r
     assert text.startswith("broker 2 ")
     assert what in text
     assert remedy in text
-
-
-def described(*brokers: int) -> c.Description:
-    """The supervisor's description of a cluster whose processes all run."""
-    processes = [
-        c.ProcessInfo(ProcessState(id, 1, "", 100 + id, "running"))
-        for id in (COORDINATOR, *brokers)
-    ]
-    return c.Description("dev", "/data", 1, "up", "no", {}, processes)
-
-
-def image_of(*brokers: int) -> ClusterImage:
-    image = ClusterImage()
-    for id in brokers:
-        image.replay(records.BrokerRegistered(id, id, 1, "127.0.0.1", 19091 + id, "", None))
-        image.replay(records.BrokerUnfenced(id, id))
-    return image
 
 
 def test_a_cluster_with_a_shortage_or_a_silent_broker_is_not_ok() -> None:

@@ -8,14 +8,7 @@ from pathlib import Path
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.processes.datadir.journal import FILES, TAIL_BYTES, Journal, last_events, read_events
 from kcluster.wire.bus.events import ClusterEvent, first_after_loss, from_line, to_line
-
-
-def event(seq: int, text: str = "x") -> ClusterEvent:
-    return ClusterEvent(seq, 1000 + seq, seq, -1, 1, "process", "Started", text, broker=1)
-
-
-def of_partition(seq: int) -> ClusterEvent:
-    return ClusterEvent(seq, 1000 + seq, seq, 1, 1, "log", "LogRecovered", "x", "orders", seq)
+from tests.processes.events import event, of_partition
 
 
 def seqs(directory: Path) -> list[int]:

@@ -22,7 +22,7 @@ from kcluster.processes.supervisor.spawner import OnExit, Spawner
 from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
 from kcluster.wire.bus import control as c
 from kcluster.world import platform
-from tests.processes.conftest import ToyCluster, is_alive, misbehave, wait_until, zygote_of
+from tests.processes.toy_clusters import ToyCluster, is_alive, misbehave, wait_until, zygote_of
 
 Toys = Callable[..., ToyCluster]
 

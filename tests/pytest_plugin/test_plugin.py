@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from kcluster import Cluster
+from tests.pytest_plugin.paths import PROJECTS
 
 pytest_plugins = ["pytester"]
 pytestmark = pytest.mark.live
 
-PROJECTS = Path(__file__).parent / "projects"
 EXAMPLES = Path(__file__).parents[2] / "examples"
 
 Run = Callable[..., pytest.RunResult]

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
-import itertools
 import socket
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -16,28 +13,9 @@ from kcluster.registry import client as module
 from kcluster.registry.client import Entry, Reference, Refused, RegistryClient, Unreachable
 from kcluster.registry.formats.schema import InvalidSchema
 from tests.client.authorities import Authority
-from tests.client.test_secure_tcp import showing
-from tests.registry.served import listening, running
-
-
-@contextlib.contextmanager
-def answering(*answers: bytes | None) -> Iterator[RegistryClient]:
-    """A client with a password, whose server sends these answers in turn, and then the last one
-    for each request. For None, it closes the connection."""
-    turns = itertools.chain(answers, itertools.repeat(answers[-1]))
-
-    def talk(connection: socket.socket) -> None:
-        with contextlib.suppress(OSError):
-            while connection.recv(1 << 16) and (answer := next(turns)) is not None:
-                connection.sendall(answer)
-            connection.shutdown(socket.SHUT_RDWR)
-
-    with listening(talk) as port, RegistryClient(f"http://al:secret@127.0.0.1:{port}") as client:
-        yield client
-
-
-def http(status: str, body: bytes) -> bytes:
-    return f"HTTP/1.1 {status}\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body
+from tests.client.secure_broker import showing
+from tests.registry.scripted import answering, http
+from tests.registry.served import running
 
 
 def test_requests_share_a_connection_and_survive_its_end() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -41,3 +42,11 @@ def picture(view: View, size: tuple[int, int], keys: Sequence[str] = ()) -> str:
             return text_of(app)
 
     return asyncio.run(run())
+
+
+def assert_golden(name: str, text: str) -> None:
+    path = GOLDEN / f"{name}.txt"
+    if os.environ.get("GOLDEN") == "write":
+        path.parent.mkdir(exist_ok=True)
+        path.write_text(text)
+    assert text == path.read_text(), f"{path} differs; GOLDEN=write writes it anew"

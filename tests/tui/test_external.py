@@ -31,7 +31,7 @@ from kcluster.tui.topics import actions
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain, width_of
 from tests.tui.examples import NOON_MS, event
-from tests.tui.test_pictures import assert_golden
+from tests.tui.picturing import assert_golden
 
 ADDRESS = "kafka.example.com:9092"
 REFUSED = {

@@ -14,8 +14,7 @@ from kcluster.tui.widgets.lines import plain
 from kcluster.wire.bus.faults import ActiveFault
 from tests.client.made_up_journal import MadeUpJournal
 from tests.tui import examples
-from tests.tui.picturing import picture
-from tests.tui.test_pictures import assert_golden
+from tests.tui.picturing import assert_golden, picture
 
 SIZES = [(80, 24), (120, 40)]
 

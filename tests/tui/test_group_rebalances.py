@@ -17,7 +17,7 @@ from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain, width_of
 from kcluster.wire.bus.events import ClusterEvent
 from tests.core.coordinators.groups.playbook import Leave
-from tests.observe.test_rebalances import two_members
+from tests.observe.rebalances import two_members
 from tests.tui import examples, group_examples
 
 

@@ -13,8 +13,7 @@ from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import Line
 from tests.tui import examples, logs
 from tests.tui.examples import NOON_MS
-from tests.tui.picturing import picture
-from tests.tui.test_pictures import assert_golden
+from tests.tui.picturing import assert_golden, picture
 
 KILLED = ["broker 2 was fenced 2.3 ms after its process ended", "SIGKILL by kill-broker"]
 HISTORY = History(

@@ -14,7 +14,7 @@ from kcluster.tui.widgets.lines import plain, width_of
 from kcluster.tui.widgets.symbols import ASCII, UNICODE, Symbols
 from tests.client.made_up_journal import MadeUpJournal
 from tests.tui import logs
-from tests.tui.test_pictures import assert_golden
+from tests.tui.picturing import assert_golden
 
 DOWN = ("leader", "in-sync", "down")
 

@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import gc
-import os
 import time
 from collections.abc import Iterator, Sequence
 
@@ -20,17 +19,9 @@ from kcluster.tui.widgets.lines import plain, width_of
 from kcluster.tui.widgets.symbols import ASCII
 from kcluster.wire.bus.faults import ActiveFault
 from tests.tui import examples
-from tests.tui.picturing import GOLDEN, draw, picture
+from tests.tui.picturing import assert_golden, draw, picture
 
 FRAME_MS = 100
-
-
-def assert_golden(name: str, text: str) -> None:
-    path = GOLDEN / f"{name}.txt"
-    if os.environ.get("GOLDEN") == "write":
-        path.parent.mkdir(exist_ok=True)
-        path.write_text(text)
-    assert text == path.read_text(), f"{path} differs; GOLDEN=write writes it anew"
 
 
 @pytest.mark.parametrize("size", [(120, 40), (80, 24), (60, 16)])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import tracemalloc
 
 import pytest
-from hypothesis import given
+from hypothesis import given, st
 
 from kcluster.errors import RemoteProtocolError
 from kcluster.wire.records import skim as record_skim
@@ -19,7 +19,7 @@ from kcluster.wire.records.batches import (
 )
 from kcluster.wire.records.compression import Compression
 from kcluster.wire.records.skim import skim, times
-from tests.wire.test_record_walk import BASE_MS, codecs, records, st
+from tests.wire.record_strategies import BASE_MS, codecs, records
 
 every_codec = pytest.mark.parametrize("codec", list(Compression)[1:], ids=lambda c: c.name.lower())
 

@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 import errno
-import resource
 import socket
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -16,19 +13,8 @@ from kcluster.world import platform
 from kcluster.world.descriptors import CLIENTS_MIN, FILES_MAX, OWN, shares
 from kcluster.world.tcp import acceptor
 from kcluster.world.tcp.acceptor import Bind
-from tests.world.test_kafka_server import echo, frame
-
-
-@contextmanager
-def no_descriptor_left() -> Iterator[None]:
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    with socket.socket() as probe:
-        lowest = probe.fileno()
-    resource.setrlimit(resource.RLIMIT_NOFILE, (lowest, hard))
-    try:
-        yield
-    finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+from tests.world.descriptors import no_descriptor_left
+from tests.world.frames import echo, frame
 
 
 def test_a_connection_is_closed_at_once_when_there_is_no_descriptor_for_it(harness: Any) -> None:

@@ -12,20 +12,9 @@ import pytest
 from kcluster.core.turn import Append, Disconnected, Request, Span, Turn
 from kcluster.world.process_table import rss_bytes
 from kcluster.world.tcp import arenas, connection, kafka_server
+from tests.world.frames import METADATA, PRODUCE, echo, frame, large_frames
 
-PRODUCE = 0
-METADATA = 3
-
-
-def frame(body: bytes, api_key: int = METADATA) -> bytes:
-    content = struct.pack(">h", api_key) + body
-    return struct.pack(">i", len(content)) + content
-
-
-def echo(event: Any, turn: Turn) -> None:
-    if isinstance(event, Request):
-        body = bytes(event.frame)
-        turn.reply(event.connection, [struct.pack(">i", len(body)), body])
+__all__ = ["large_frames"]
 
 
 def test_a_frame_becomes_a_request_without_its_length(harness: Any) -> None:
@@ -223,13 +212,6 @@ def test_frames_before_a_hostile_length_are_still_posted(harness: Any) -> None:
     harness.run_until(lambda: bool(harness.core.of(Disconnected)))
     assert harness.core.frames() == [b"\x00\x03fine"]
     assert [type(event) for event in harness.core.events] == [Request, Disconnected]
-
-
-@pytest.fixture(params=["reserved", "grown"])
-def large_frames(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Runs the test with reserved addresses, and without, because a system may refuse them."""
-    if request.param == "grown":
-        monkeypatch.setattr(arenas.platform, "reserve", lambda size: None)
 
 
 @pytest.mark.usefixtures("large_frames")

@@ -12,6 +12,7 @@ from kcluster.core.turn import Disconnected
 from kcluster.processes.datadir.certificate_authority import issue_for_brokers
 from kcluster.world.epoll_loop import ServerLoop
 from kcluster.world.tcp.tls_stream import RECORD_BYTES
+from tests.world.frames import echo, frame, large_frames  # noqa: F401
 from tests.world.test_faulty_stream import (  # noqa: F401
     server,
     test_a_connection_is_closed_in_the_middle_of_an_answer,
@@ -21,9 +22,6 @@ from tests.world.test_faulty_stream import (  # noqa: F401
     test_requests_and_answers_wait_and_go_on_when_the_fault_ends,
 )
 from tests.world.test_kafka_server import (  # noqa: F401
-    echo,
-    frame,
-    large_frames,
     test_a_client_that_reads_too_slowly_for_its_replies_is_disconnected,
     test_a_close_waits_for_the_replies_before_it,
     test_a_file_shorter_than_its_span_closes_the_connection,

@@ -12,7 +12,7 @@ from typing import Any
 from kcluster.world.tcp.acceptor import Bind
 from kcluster.world.tcp.handshakes import Certificates
 from kcluster.world.tcp.kafka_server import KafkaServer
-from tests.world.conftest import Harness
+from tests.world.harness import Harness
 
 
 class TlsClient:

@@ -11,7 +11,6 @@ from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from kcluster.wire.messages.consumer_group_heartbeat import (
-    ConsumerGroupHeartbeatRequest,
     TopicPartitions,
 )
 from kcluster.wire.messages.delete_groups import DeleteGroupsRequest
@@ -31,18 +30,8 @@ from tests.core.broker.groups_stage import (
     sync,
     versions,
 )
+from tests.core.broker.heartbeats import beat
 from tests.core.broker.stage import TOPIC_ID
-
-
-def beat(member_id: str = "a", epoch: int = 0, **more: Any) -> ConsumerGroupHeartbeatRequest:
-    request = ConsumerGroupHeartbeatRequest(group_id="g", member_id=member_id, member_epoch=epoch)
-    if epoch == 0:
-        request.rebalance_timeout_ms = 10_000
-        request.subscribed_topic_names = ["orders"]
-        request.topic_partitions = []
-    for name, value in more.items():
-        setattr(request, name, value)
-    return request
 
 
 def owning(*partitions: int) -> list[TopicPartitions]:

@@ -13,9 +13,9 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.fetch import FetchRequest
 from kcluster.wire.records.batches import TRANSACTIONAL
+from tests.core.broker.markers import marker
 from tests.core.broker.short_ways import check_agreement
 from tests.core.broker.stage import Stage, batch, fetch, produce
-from tests.core.broker.test_transactions import marker
 from tests.seeds import quick_first
 
 VERSIONS = [4, 5, 10, 11, 11, 12, 12, 13, 15, 16, 17, 18]

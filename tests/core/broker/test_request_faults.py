@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 
-from kcluster.basics.model import SUPERVISOR
 from kcluster.errors import ErrorCode
-from kcluster.wire.bus.faults import FaultStruck, SetFaults
+from kcluster.wire.bus.faults import FaultStruck
 from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.messages.create_topics import CreatableTopic, CreateTopicsRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 from kcluster.wire.messages.produce import TopicProduceData
+from tests.core.broker.request_faults import set_faults
 from tests.core.broker.stage import Member, Stage, batch, fetch, produce
 
 PRODUCE, FETCH = 0, 1
@@ -25,10 +25,6 @@ def broken(**fault: Any) -> Member:
     stage.create([1])
     set_faults(stage[1], RequestFault(**fault))
     return stage[1]
-
-
-def set_faults(member: Member, *faults: RequestFault) -> None:
-    member.hears(SUPERVISOR, SetFaults(1, dict(enumerate(faults, 1))))
 
 
 def error(answer: Any) -> int:

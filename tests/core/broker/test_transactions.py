@@ -14,12 +14,8 @@ from kcluster.wire.messages.list_offsets import (
     ListOffsetsRequest,
     ListOffsetsTopic,
 )
-from kcluster.wire.messages.write_txn_markers import (
-    WritableTxnMarker,
-    WritableTxnMarkerTopic,
-    WriteTxnMarkersRequest,
-)
 from kcluster.wire.records.batches import TRANSACTIONAL
+from tests.core.broker.markers import marker
 from tests.core.broker.stage import (
     Member,
     Stage,
@@ -52,16 +48,6 @@ def write(stage: Stage, *values: bytes, producer: int, sequence: int = 0) -> Non
     stage[1].asks(request, 9)
     stage.deliver()
     assert produced(stage[1].answer()).error_code == ErrorCode.NONE
-
-
-def marker(
-    producer: int, *, commits: bool = True, epoch: int = 0, coordinator_epoch: int = 0,
-    topic: str = "orders", partitions: tuple[int, ...] = (0,),
-) -> WriteTxnMarkersRequest:  # fmt: skip
-    topics = [WritableTxnMarkerTopic(name=topic, partition_indexes=list(partitions))]
-    return WriteTxnMarkersRequest(
-        markers=[WritableTxnMarker(producer, epoch, commits, topics, coordinator_epoch)]
-    )
 
 
 def errors_of(response: Any) -> list[int]:

@@ -32,7 +32,7 @@ from tests.core.broker.transactions_stage import (
     errors,
     initialize,
 )
-from tests.core.log.test_index_model import EXAMPLES
+from tests.core.log.examples import EXAMPLES
 
 UNCERTAIN = ErrorCode.NOT_ENOUGH_REPLICAS
 V1 = 9

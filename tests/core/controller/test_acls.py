@@ -11,9 +11,8 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.acl import Operation, Pattern, Permission, Resource
 from kcluster.wire.messages.create_acls import AclCreation, CreateAclsRequest
 from kcluster.wire.messages.delete_acls import DeleteAclsFilter, DeleteAclsRequest
-
-from .playbook import Playbook
-from .test_topics import forward
+from tests.core.controller.playbook import Playbook
+from tests.core.controller.topic_requests import forward
 
 
 @pytest.fixture

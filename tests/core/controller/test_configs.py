@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
 from kcluster.config import Settings
@@ -12,11 +10,9 @@ from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages import alter_configs as ac
 from kcluster.wire.messages import incremental_alter_configs as iac
-
-from .playbook import Playbook
-from .test_topics import forward
-
-SET, DELETE, APPEND, SUBTRACT = range(4)
+from tests.core.controller.config_requests import APPEND, DELETE, SET, SUBTRACT, change
+from tests.core.controller.playbook import Playbook
+from tests.core.controller.topic_requests import forward
 
 
 @pytest.fixture
@@ -25,23 +21,6 @@ def p() -> Playbook:
     p.join(1, 2, 3)
     p.make_topic("t", [1, 2, 3])
     return p
-
-
-def change(
-    p: Playbook,
-    *changes: tuple[str, int, str | None],
-    resource: int = TOPIC_RESOURCE,
-    name: str = "t",
-    validate_only: bool = False,
-) -> Any:
-    configs = [
-        iac.AlterableConfig(name=key, config_operation=operation, value=value)
-        for key, operation, value in changes
-    ]
-    entry = iac.AlterConfigsResource(resource_type=resource, resource_name=name, configs=configs)
-    request = iac.IncrementalAlterConfigsRequest(resources=[entry], validate_only=validate_only)
-    (response,) = forward(p, request, 1).responses
-    return response
 
 
 def test_topic_config_is_set_and_deleted(p: Playbook) -> None:

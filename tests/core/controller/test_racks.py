@@ -8,17 +8,8 @@ from random import Random
 import pytest
 
 from kcluster.core.controller.placement import place
-from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
-
-
-def image_of(racks: dict[int, str | None], fenced: tuple[int, ...] = ()) -> ClusterImage:
-    image = ClusterImage()
-    for id, rack in racks.items():
-        image.replay(r.BrokerRegistered(id, id, 1, "127.0.0.1", 9090 + id, f"ipc://{id}", rack))
-        if id not in fenced:
-            image.replay(r.BrokerUnfenced(id, id))
-    return image
+from tests.core.controller.rack_images import image_of
 
 
 def racks_of(image: ClusterImage, replicas: list[int]) -> list[str | None]:

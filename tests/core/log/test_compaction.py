@@ -21,7 +21,6 @@ from kcluster.wire.records.batches import (
     Record,
     batches,
     build_batch,
-    check_crc,
     read_records,
 )
 from kcluster.wire.records.compression import Compression
@@ -36,6 +35,7 @@ from tests.core.log.compacting import (
     living,
     records_in,
 )
+from tests.core.log.compaction_model import check_against
 from tests.seeds import quick_first
 
 HISTORIES = int(os.environ.get("KCLUSTER_HISTORIES", "200"))
@@ -54,21 +54,6 @@ def written(bench: Bench, *data: bytearray) -> None:
         bench.log.roll(bench.turn)
     bench.commit()
     bench.log.set_high_watermark(bench.log.log_end_offset)
-
-
-def check_against(bench: Bench, writer: Writer) -> None:
-    """All batches are valid, offsets have no gaps, and each record was written before."""
-    data = bench.content()
-    expected, epoch = bench.log.log_start_offset, -1
-    for position, header in batches(data):
-        assert check_crc(data, position, header.size)
-        assert header.base_offset == expected
-        assert header.leader_epoch >= epoch
-        expected, epoch = header.last_offset + 1, header.leader_epoch
-        for record in read_records(data, position):
-            assert record == writer.records[record.offset]
-    assert expected == bench.log.log_end_offset
-    assert living(content(bench)) == living(writer.content)
 
 
 # --- random histories -----------------------------------------------------------------------

@@ -25,7 +25,7 @@ from tests.core.log.compacting import (
     content,
     living,
 )
-from tests.core.log.test_compaction import check_against
+from tests.core.log.compaction_model import check_against
 from tests.seeds import quick_first
 
 

@@ -10,7 +10,7 @@ from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError
 from kcluster.sim.disk import SimFile
 from tests.core.log.bench import DIRECTORY, Bench, batch
-from tests.core.log.test_recovery import CONFIG, active, filled
+from tests.core.log.filled import CONFIG, active, filled
 
 
 def wide() -> Bench:

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import os
-
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from kcluster.core.log.index import OffsetIndex, TimeIndex
+from tests.core.log.examples import EXAMPLES
 
-EXAMPLES = int(os.environ.get("MODEL_EXAMPLES", "40"))
-"""Number of examples for each model. `make fuzz` runs more."""
 STEPS = st.one_of(st.integers(1, 3), st.integers(1, 1 << 20))
 SOUGHT = st.integers(0, (1 << 32) - 1)
 

@@ -18,7 +18,7 @@ from kcluster.core.log.producer_replay import rebuild_producers
 from kcluster.core.turn import Append
 from kcluster.wire.records.batches import HEADER, batches, patch, read_records
 from tests.core.log.bench import WALL_MS, Bench, batch
-from tests.core.log.test_index_model import EXAMPLES
+from tests.core.log.examples import EXAMPLES
 
 
 @dataclass(frozen=True)

@@ -17,7 +17,7 @@ from kcluster.core.log.partition_log import Restart
 from kcluster.core.log.producers import BATCHES_KEPT
 from kcluster.errors import ApiError, ErrorCode
 from tests.core.log.bench import Bench, batch
-from tests.core.log.test_index_model import EXAMPLES
+from tests.core.log.examples import EXAMPLES
 
 WRAP = 1 << 31
 LAST = WRAP - 1

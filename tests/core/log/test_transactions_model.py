@@ -14,7 +14,7 @@ from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch
 from tests.core.log.bench import WALL_MS, Bench
 from tests.core.log.compacting import compact, compacted_config
-from tests.core.log.test_index_model import EXAMPLES
+from tests.core.log.examples import EXAMPLES
 from tests.core.log.transacting import end, read_committed
 
 PRODUCERS = st.integers(1, 3)

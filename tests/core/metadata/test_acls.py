@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from kcluster.core.metadata import acls as module
 from kcluster.core.metadata.acls import Acls, Authorizer, Client, Verdict
 from kcluster.wire.acl import Acl, AclFilter, Operation, Pattern, Permission, Resource
+from tests.core.metadata.acl_hosts import HOSTS
 
 ALICE = Client("alice", "10.0.0.1")
 READ, WRITE, DESCRIBE = Operation.READ, Operation.WRITE, Operation.DESCRIBE
@@ -187,19 +188,6 @@ def test_only_principals_of_the_type_user_are_super_users() -> None:
     authorizer = Authorizer("User:a:b; bob; Group:team", False)
     users = ["a:b", "bob", "Group:team", "team"]
     assert [authorizer.is_super_user(each) for each in users] == [True, True, False, False]
-
-
-HOSTS = [
-    # The client's address, the host of the ACL, whether Kafka matches it, whether an allow does.
-    ("::1", "0:0:0:0:0:0:0:1", True, True),
-    ("::1", "::1", False, True),
-    ("::1", "0000:0000:0000:0000:0000:0000:0000:0001", False, False),
-    ("::1", "[::1]", False, False),
-    ("2001:db8::a", "2001:db8:0:0:0:0:0:a", True, True),
-    ("2001:db8::a", "2001:DB8:0:0:0:0:0:A", False, False),
-    ("::ffff:127.0.0.1", "127.0.0.1", True, True),
-    ("127.0.0.1", "::ffff:127.0.0.1", False, False),
-]
 
 
 @pytest.mark.parametrize(("address", "host", "is_allowed"), [(*row[:2], row[3]) for row in HOSTS])

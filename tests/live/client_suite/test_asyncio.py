@@ -21,7 +21,7 @@ from kcluster.client import (
     TopicPartition,
 )
 from kcluster.client_core.exchange import Patience
-from tests.live.client_suite.conftest import PATIENCE_S, Way
+from tests.live.client_ways import PATIENCE_S, Way
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

@@ -20,7 +20,7 @@ from kcluster.client import (
 )
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
 from kcluster.client_core.exchange import Patience
-from tests.live.client_suite.conftest import Way, wait_until
+from tests.live.client_ways import Way, wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

@@ -29,7 +29,7 @@ from kcluster.client import (
     ShareSettings,
     TopicPartition,
 )
-from tests.live.client_suite.conftest import Way
+from tests.live.client_ways import Way
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

@@ -16,7 +16,7 @@ from kcluster.client import (
     ShareConsumer,
 )
 from kcluster.client.runners.threads import BlockingRunner
-from tests.live.client_suite.conftest import Way, wait_until
+from tests.live.client_ways import Way, wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

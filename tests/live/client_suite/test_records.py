@@ -20,7 +20,7 @@ from kcluster.client import (
 from kcluster.client_core.exchange import Patience
 from kcluster.client_core.partitioner import partition_of_key
 from kcluster.errors import EXIT_NOT_RUNNING, UsageError
-from tests.live.client_suite.conftest import Way, wait_until
+from tests.live.client_ways import Way, wait_until
 from tests.live.stock_clients import ConfluentKafka, KafkaPython, Sent, some_records
 
 NOW_MS = int(time.time() * 1000)

@@ -13,7 +13,7 @@ import pytest
 
 from kcluster.client import Consumer, MembershipSettings, Producer
 from kcluster.errors import ArgumentError, UsageError
-from tests.live.client_suite.conftest import Way, wait_until
+from tests.live.client_ways import Way, wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

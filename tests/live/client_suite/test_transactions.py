@@ -20,8 +20,8 @@ from kcluster.client import (
     TransactionAborted,
 )
 from kcluster.errors import UsageError
-from tests.live.client_suite.conftest import PATIENCE_S, Way, wait_until
-from tests.live.conftest import LiveCluster
+from tests.live.client_ways import PATIENCE_S, Way, wait_until
+from tests.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

@@ -28,7 +28,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from kcluster.supervisor_client.find import running_cluster
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 from tests.measure.soak import growth, measure
 from tests.measure.soak.rounds import OPTIONS, RETAINED, Rounds
 

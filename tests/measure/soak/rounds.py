@@ -15,7 +15,7 @@ from kcluster.cli.reports.verdict import exit_code
 from kcluster.client import Admin, Consumer, Producer, TopicPartition
 from kcluster.tools.chaos.load.load import Load, LoadPlan
 from kcluster.wire.bus import control as c
-from tests.live.conftest import LiveCluster
+from tests.live.clusters import LiveCluster
 from tests.live.load_faults import await_acknowledgements
 
 OPTIONS = {

@@ -12,8 +12,8 @@ from kcluster.wire.records.batches import Record
 from tests.client_core.cluster_of_lists import old_message
 from tests.registry import served
 from tests.tui.examples import NOON_MS
-from tests.tui.pages.conftest import Screen
-from tests.tui.test_pictures import assert_golden
+from tests.tui.page_driver import Screen
+from tests.tui.picturing import assert_golden
 
 OPEN_MADE = ("T", "slash", *"made", "enter", "enter")
 SMALL, LARGE = (80, 24), (120, 40)

@@ -11,8 +11,8 @@ import pytest
 from kcluster.wire.records.batches import Record
 from tests.registry import served
 from tests.tui.examples import NOON_MS
-from tests.tui.pages.conftest import Screen
-from tests.tui.test_pictures import assert_golden
+from tests.tui.page_driver import Screen
+from tests.tui.picturing import assert_golden
 
 SMALL, LARGE = (80, 24), (120, 40)
 

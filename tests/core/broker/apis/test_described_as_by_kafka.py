@@ -12,6 +12,7 @@ from kcluster.wire.messages.describe_configs import (
     DescribeConfigsResource,
     DescribeConfigsResourceResult,
 )
+from tests.config.kafka_defaults import DEFAULTS
 from tests.core.broker.apis.fake_broker import FakeBroker, ask
 
 RESOURCES = {
@@ -21,24 +22,6 @@ RESOURCES = {
     "group": (32, "a-group"),
 }
 
-DEFAULTS = {
-    "broker.heartbeat.interval.ms": "1000",
-    "broker.session.timeout.ms": "3000",
-    "default.replication.factor": "-1",
-    "group.consumer.min.heartbeat.interval.ms": "500",
-    "group.consumer.min.session.timeout.ms": "6000",
-    "group.initial.rebalance.delay.ms": "0",
-    "max.connections": "4000",
-    "offsets.topic.num.partitions": "12",
-    "offsets.topic.segment.bytes": "8388608",
-    "queued.max.request.bytes": "268435456",
-    "replica.fetch.backoff.ms": "200",
-    "share.coordinator.state.topic.num.partitions": "12",
-    "share.coordinator.state.topic.segment.bytes": "8388608",
-    "transaction.state.log.num.partitions": "12",
-    "transaction.state.log.segment.bytes": "8388608",
-}
-"""Defaults that differ from Kafka's on purpose: a cluster of kcluster runs on one machine."""
 
 FIXED = (
     "config.providers", "cordoned.log.dirs", "listeners", "principal.builder.class",

@@ -47,6 +47,7 @@ from kcluster.wire.messages.produce import ProduceRequest
 from kcluster.wire.records.batches import TRANSACTIONAL
 from kcluster.wire.security import Security
 from tests.core.broker.groups_stage import Groups
+from tests.core.broker.request_faults import set_faults
 from tests.core.broker.stage import (
     TOPIC_ID,
     Member,
@@ -57,8 +58,7 @@ from tests.core.broker.stage import (
     produce,
     produced,
 )
-from tests.core.broker.test_request_faults import set_faults
-from tests.wire.test_error_answers import errors, example
+from tests.wire.error_examples import errors, example
 
 READ, WRITE, CREATE, DESCRIBE = (
     Operation.READ, Operation.WRITE, Operation.CREATE, Operation.DESCRIBE,

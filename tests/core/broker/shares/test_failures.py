@@ -10,6 +10,7 @@ from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.messages.share_fetch import FetchPartition, FetchTopic
 from tests.core.broker.groups_stage import OFFSETS_ID
+from tests.core.broker.request_faults import set_faults
 from tests.core.broker.shares.stage import (
     ACCEPT,
     ORDERS,
@@ -20,7 +21,6 @@ from tests.core.broker.shares.stage import (
     error_of,
     parts_of,
 )
-from tests.core.broker.test_request_faults import set_faults
 
 
 def test_a_new_leader_delivers_all_that_was_not_accepted() -> None:

@@ -23,8 +23,8 @@ from kcluster.wire.messages.delete_groups import DeleteGroupsRequest
 from kcluster.wire.messages.list_groups import ListGroupsRequest
 from kcluster.wire.messages.share_group_describe import ShareGroupDescribeRequest
 from tests.core.broker.groups_stage import commit, errors_of, join
+from tests.core.broker.heartbeats import beat as consumer_beat
 from tests.core.broker.shares.stage import ACCEPT, ORDERS, STATE_ID, Queue, acquired, beat
-from tests.core.broker.test_consumer_group_apis import beat as consumer_beat
 
 
 def partitions(answer: Any) -> list[int]:

@@ -1,0 +1,31 @@
+"""Parses command lines without running them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from kcluster.cli.framework import loader
+
+
+def commands(made: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
+    """The names of all commands, such as ("up",) and ("topic", "create")."""
+    if not hasattr(made, "commands"):
+        yield path
+        return
+    for name, below in made.commands.items():
+        yield from commands(below, (*path, name))
+
+
+ROOT: Any = loader.commands()
+
+ALL = sorted(commands(ROOT))
+
+
+def parse(words: list[str]) -> None:
+    """Raise an error for an unknown option, an invalid value or a missing argument."""
+    made, rest = ROOT, words
+    while hasattr(made, "commands"):
+        assert rest and rest[0] in made.commands, words
+        made, rest = made.commands[rest[0]], rest[1:]
+    made.make_context(made.name, list(rest))

@@ -1,0 +1,38 @@
+"""Runs a Java application beside a test."""
+
+from __future__ import annotations
+
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import IO
+
+IN_TIME_S = 90
+
+
+def wait(is_true: Callable[[], object], process: subprocess.Popen[bytes], what: str) -> None:
+    deadline = time.monotonic() + IN_TIME_S
+    while not is_true():
+        assert process.poll() is None, f"ended with {process.returncode} before: {what}"
+        assert time.monotonic() < deadline, f"not in time: {what}"
+        time.sleep(0.05)
+
+
+@contextmanager
+def running(
+    command: list[str], stdout: IO[str] | int | None = None
+) -> Iterator[subprocess.Popen[bytes]]:
+    process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=stdout)
+    try:
+        yield process
+    finally:
+        process.kill()
+        process.communicate()
+
+
+def properties(file: Path, /, **values: object) -> str:
+    """The path of a new properties file; a key's dots are underscores here."""
+    file.write_text("".join(f"{key.replace('_', '.')}={at}\n" for key, at in values.items()))
+    return str(file)

@@ -1,0 +1,77 @@
+"""Runs the TUI in a pseudo-terminal."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+
+import psutil
+import pytest
+
+SEEN_S = 40
+
+STEP_S = 0.05
+
+COMMAND = [sys.executable, "-m", "kcluster.cli.main"]
+
+
+class Terminal:
+    """One tmux session."""
+
+    def __init__(self, name: str, size: tuple[int, int], *words: str, **environment: str) -> None:
+        self._server = f"kcluster-{os.getpid()}-{name}"
+        line = " ".join([*COMMAND, *words, "; echo left with $?; exec cat"])
+        told = {**os.environ, "TMUX": "", **environment}
+        subprocess.run(
+            ["tmux", "-L", self._server, "-f", "/dev/null", "new-session", "-d",
+             "-x", str(size[0]), "-y", str(size[1]), line],
+            check=True, env=told,
+        )  # fmt: skip
+
+    def run(self, *words: str) -> str:
+        done = subprocess.run(
+            ["tmux", "-L", self._server, *words], capture_output=True, text=True, check=True
+        )
+        return done.stdout
+
+    def press(self, *keys: str) -> None:
+        self.run("send-keys", *keys)
+
+    @property
+    def text(self) -> str:
+        return self.run("capture-pane", "-p")
+
+    def until_seen(self, *words: str) -> str:
+        deadline = time.monotonic() + SEEN_S
+        while not all(word in (text := self.text) for word in words):
+            assert time.monotonic() < deadline, f"not seen in time: {words}\n{text}"
+            time.sleep(STEP_S)
+        return text
+
+    @property
+    def pid(self) -> int:
+        """Of the program that runs in it: the child of its shell."""
+        shell = int(self.run("display-message", "-p", "#{pane_pid}"))
+        return int(psutil.Process(shell).children()[0].pid)
+
+    def close(self) -> None:
+        subprocess.run(["tmux", "-L", self._server, "kill-server"], check=False)
+
+
+@pytest.fixture
+def terminal() -> Iterator[Callable[..., Terminal]]:
+    if shutil.which("tmux") is None:
+        pytest.skip("tmux is not installed")
+    made: list[Terminal] = []
+
+    def make(*words: str, size: tuple[int, int] = (120, 40), **environment: str) -> Terminal:
+        made.append(Terminal(str(len(made)), size, *words, **environment))
+        return made[-1]
+
+    yield make
+    for each in made:
+        each.close()

@@ -1,0 +1,26 @@
+"""Made-up descriptions of processes and of their metadata."""
+
+from __future__ import annotations
+
+from kcluster.basics.model import COORDINATOR
+from kcluster.core.metadata import records
+from kcluster.core.metadata.image import ClusterImage
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus.servers import ProcessState
+
+
+def described(*brokers: int) -> c.Description:
+    """The supervisor's description of a cluster whose processes all run."""
+    processes = [
+        c.ProcessInfo(ProcessState(id, 1, "", 100 + id, "running"))
+        for id in (COORDINATOR, *brokers)
+    ]
+    return c.Description("dev", "/data", 1, "up", "no", {}, processes)
+
+
+def image_of(*brokers: int) -> ClusterImage:
+    image = ClusterImage()
+    for id in brokers:
+        image.replay(records.BrokerRegistered(id, id, 1, "127.0.0.1", 19091 + id, "", None))
+        image.replay(records.BrokerUnfenced(id, id))
+    return image

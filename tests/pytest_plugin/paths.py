@@ -1,0 +1,7 @@
+"""Where the sample projects are."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+PROJECTS = Path(__file__).parent / "projects"
