@@ -73,19 +73,19 @@ test-live: $(TEST_READY)
 		tests/pytest_plugin tests/processes tests/cluster tests/live
 
 # The live tests, and those of files, sockets and processes, on Linux with macOS imitated:
-# tests/portable/macos.py says what that covers. It prints what is left out, and why.
-AS_MACOS = PYTHONPATH=$(CURDIR)/tests/portable/site:$(PYTHONPATH) $(PY) -m pytest -rs \
+# tests/compat/portable/macos.py says what that covers. It prints what is left out, and why.
+AS_MACOS = PYTHONPATH=$(CURDIR)/tests/compat/portable/site:$(PYTHONPATH) $(PY) -m pytest -rs \
 	-W ignore::pytest.PytestAssertRewriteWarning
 IMPORTS_TEST = tests/pytest_plugin/test_plugin.py::test_an_unused_plugin_imports_nothing
 test-portable: $(TEST_READY)
-	@echo "left out: kqueue, F_FULLFSYNC, forks that crash: see tests/portable/macos.py"
+	@echo "left out: kqueue, F_FULLFSYNC, forks that crash: see tests/compat/portable/macos.py"
 	@echo "left out: $(IMPORTS_TEST): the imitation imports modules itself"
 	$(AS_MACOS) -n 4 --dist loadfile -m "not long" --deselect $(IMPORTS_TEST) \
-		tests/live tests/processes tests/cluster tests/pytest_plugin tests/portable tests/world
+		tests/live tests/processes tests/cluster tests/pytest_plugin tests/compat/portable tests/world
 
 # The quick part of it: a few seconds.
 test-macos-rules: $(TEST_READY)
-	$(AS_MACOS) -n 0 tests/portable tests/processes/test_workdir.py
+	$(AS_MACOS) -n 0 tests/compat/portable tests/processes/test_workdir.py
 
 # What takes too long for every run: all the ways in which disks fail and files are damaged, each
 # client in groups, quotas, lessons, further seeds of random tests.
@@ -98,7 +98,7 @@ test-java: $(TEST_READY)
 # The commands against one real broker of each of several releases of Apache Kafka, which Maven
 # copies into the user's cache. RELEASE=3.9.1 chooses one of them.
 test-kafkas: $(TEST_READY)
-	$(PY) -m pytest -n 0 -rs -m "kafkas" tests/kafkas $(if $(RELEASE),-k $(RELEASE))
+	$(PY) -m pytest -n 0 -rs -m "kafkas" tests/compat/kafkas $(if $(RELEASE),-k $(RELEASE))
 
 # npm installs the clients into the user's cache, once for each list of versions.
 test-node: $(TEST_READY)
@@ -106,7 +106,7 @@ test-node: $(TEST_READY)
 
 # `kcluster top --web` in the Chromium on the PATH, or in the one that CHROMIUM names.
 test-browser: $(BROWSER_READY)
-	$(PY) -m pytest -n 0 -m "browser" tests/browser
+	$(PY) -m pytest -n 0 -m "browser" tests/compat/browser
 
 # Old and new releases of the clients of every language, installed into the user's cache; with
 # KAFKA=HOST:PORT their results are compared with those of that Apache Kafka.

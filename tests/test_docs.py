@@ -16,7 +16,7 @@ from kcluster.sim.mutants.catalog import ALL_MUTANTS, INEXPRESSIBLE, reason, row
 from kcluster.wire.api_gaps import GAPS
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec.types import VersionRange
-from tests.pages import DOCS, PAGES, README, ROOT, blocks
+from tests.support.pages import DOCS, PAGES, README, ROOT, blocks
 
 README_LINES_MAX = 160
 

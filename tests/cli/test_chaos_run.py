@@ -13,7 +13,7 @@ from kcluster.cli.reports.verdict import VerdictFormat, exit_code, show
 from kcluster.tools.chaos.reports import html_page, junit
 from kcluster.tools.chaos.reports.report import Report, with_faults
 from kcluster.tools.chaos.scenarios.run import with_program
-from tests.chaos.reports import lost, small
+from tests.support.chaos.reports import lost, small
 
 
 def failed_cases(report: Report) -> list[str | None]:

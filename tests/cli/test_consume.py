@@ -14,7 +14,7 @@ from kcluster.cli.records.reading import Isolation, Reading
 from kcluster.client_core.consumer import ConsumerRecord, From
 from kcluster.observe.files import record_template
 from kcluster.wire.records.batches import Record
-from tests.commands import kcluster
+from tests.support.commands import kcluster
 
 
 class Clock:

@@ -9,7 +9,7 @@ import pytest
 from kcluster.cli.commands import events
 from kcluster.observe.local_time import clock
 from kcluster.processes.datadir.journal import Journal
-from tests.processes.events import event, of_partition
+from tests.support.processes.events import event, of_partition
 
 GONE = (
     f"the journal is full: events before {clock(1_090)} are gone,"

@@ -17,10 +17,10 @@ from kcluster.errors import UsageError
 from kcluster.observe.files import jsonl
 from kcluster.registry.schema_records import Decoder, encoding_parser
 from kcluster.wire.records.batches import Record
-from tests.cli.prompts import answer
-from tests.client.secure_broker import SecureBroker
-from tests.client.secure_broker import running as running_broker
-from tests.registry.served import Registry, record, running
+from tests.support.cli.prompts import answer
+from tests.support.client.secure_broker import SecureBroker
+from tests.support.client.secure_broker import running as running_broker
+from tests.support.registry.served import Registry, record, running
 
 Run = Callable[[str], tuple[int, str, str]]
 

@@ -9,8 +9,8 @@ from kcluster.cli.commands import status
 from kcluster.cli.framework import output
 from kcluster.observe.held_back import HeldBack
 from kcluster.wire.security import Security
-from tests.external.made_up import MadeUpKafka
-from tests.tui import examples
+from tests.support.remote.made_up import MadeUpKafka
+from tests.support.tui import examples
 
 
 def test_many_open_transactions_take_few_lines(capsys: pytest.CaptureFixture[str]) -> None:

@@ -12,10 +12,10 @@ from kcluster.cli.commands import why
 from kcluster.core import traces as t
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.wire.bus.events import to_line
-from tests.client.made_up_journal import MadeUpJournal
-from tests.observe.histories import history
-from tests.observe.rebalances import two_members
-from tests.observe.shares import poisoned
+from tests.support.client.made_up_journal import MadeUpJournal
+from tests.support.observe.histories import history
+from tests.support.observe.rebalances import two_members
+from tests.support.observe.shares import poisoned
 
 
 def test_a_crash_is_named_although_its_elections_are_gone(

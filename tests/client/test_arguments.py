@@ -29,7 +29,7 @@ from kcluster.client.arguments import Arguments
 from kcluster.client_core import group_operations, operations
 from kcluster.client_core.topic_view import Leader
 from kcluster.errors import ArgumentError, UsageError
-from tests.client.no_broker import NoBroker
+from tests.support.client.no_broker import NoBroker
 
 CLIENTS = (Producer, Consumer, Admin, AsyncProducer, AsyncConsumer, AsyncAdmin)
 

@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.client import Admin
 from kcluster.errors import UsageError
-from tests.client.client_files import cases
+from tests.support.client.client_files import cases
 
 
 def test_each_file_connects_warns_or_fails_as_the_table_says(

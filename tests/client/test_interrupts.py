@@ -15,7 +15,7 @@ import pytest
 from kcluster.basics.signals import ENDING_SIGNALS
 from kcluster.client import AsyncAdmin, Consumer, Producer
 from kcluster.client.runners import interrupts
-from tests.client.no_broker import NoBroker
+from tests.support.client.no_broker import NoBroker
 
 
 class Signalling(NoBroker):

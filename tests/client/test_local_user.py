@@ -13,8 +13,8 @@ from kcluster.client.transport.connect import Target
 from kcluster.errors import ArgumentError, UsageError
 from kcluster.supervisor_client.find import BrokerEntry, ClusterFile
 from kcluster.wire.security import Security
-from tests.client.authorities import Authority
-from tests.client.secure_broker import SecureBroker, running, showing
+from tests.support.client.authorities import Authority
+from tests.support.client.secure_broker import SecureBroker, running, showing
 
 
 @pytest.fixture

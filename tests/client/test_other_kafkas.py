@@ -13,8 +13,8 @@ from kcluster.cli.commands import group, offsets
 from kcluster.cli.framework import kafka
 from kcluster.client_core import group_operations
 from kcluster.errors import ApiError, ErrorCode
-from tests.client.other_kafka import KAFKA_2_8, OtherKafka
-from tests.client_core.coordinated import ORDERS_0
+from tests.support.client.other_kafka import KAFKA_2_8, OtherKafka
+from tests.support.client_core.coordinated import ORDERS_0
 
 
 def test_a_streams_group_has_the_partitions_of_its_active_tasks() -> None:

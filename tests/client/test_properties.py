@@ -15,7 +15,7 @@ from kcluster.client import ClientSecurity
 from kcluster.client.security import jaas, properties
 from kcluster.client.security.properties import parse
 from kcluster.errors import UsageError
-from tests.client.authorities import Authority
+from tests.support.client.authorities import Authority
 
 SCRAM = r"""# How alice connects
 security.protocol = SASL_SSL

@@ -16,8 +16,14 @@ from kcluster.client.transport.secure_tcp import SecureTcpTransport
 from kcluster.errors import UsageError
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.metadata import MetadataRequest
-from tests.client.authorities import Authority
-from tests.client.secure_broker import AUTHENTICATE, METADATA, SecureBroker, running, showing
+from tests.support.client.authorities import Authority
+from tests.support.client.secure_broker import (
+    AUTHENTICATE,
+    METADATA,
+    SecureBroker,
+    running,
+    showing,
+)
 
 MECHANISMS = ("SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER")
 

@@ -10,8 +10,8 @@ from kcluster.client_core.side_by_side import Semaphore, together
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages import metadata
 from kcluster.wire.records.batches import Record
-from tests.client_core.administered import AdministeredLists, run
-from tests.client_core.cluster_of_lists import BROKERS
+from tests.support.client_core.administered import AdministeredLists, run
+from tests.support.client_core.cluster_of_lists import BROKERS
 
 ORDERS = [TopicPartition("orders", index) for index in range(3)]
 

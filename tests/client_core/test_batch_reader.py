@@ -17,8 +17,8 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.messages.fetch import AbortedTransaction, PartitionData
 from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch, patch
 from kcluster.wire.records.markers import Marker, build_marker
-from tests.client_core.administered import run
-from tests.client_core.cluster_of_lists import ClusterOfLists, old_message
+from tests.support.client_core.administered import run
+from tests.support.client_core.cluster_of_lists import ClusterOfLists, old_message
 
 ORDERS = [TopicPartition("orders", index) for index in range(6)]
 

@@ -14,8 +14,8 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.records.batches import Record, build_batch, crc_of
 from kcluster.wire.records.compression import Compression
 from kcluster.wire.records.search import Search
-from tests.client_core.cluster_of_lists import ClusterOfLists, old_message
-from tests.client_core.consuming import consumer, filled, read
+from tests.support.client_core.cluster_of_lists import ClusterOfLists, old_message
+from tests.support.client_core.consuming import consumer, filled, read
 
 TP = TopicPartition("orders", 0)
 

@@ -7,8 +7,8 @@ import pytest
 from kcluster.client_core.producer import Delivery, Failed
 from kcluster.errors import ErrorCode
 from kcluster.wire.records.compression import Compression
-from tests.client_core.cluster_of_lists import ClusterOfLists, Log
-from tests.client_core.producing import finish, producer, send
+from tests.support.client_core.cluster_of_lists import ClusterOfLists, Log
+from tests.support.client_core.producing import finish, producer, send
 
 
 @pytest.fixture

@@ -6,8 +6,8 @@ import pytest
 
 from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.client_core.producer import ProducerCore
-from tests.client_core.cluster_of_lists import ClusterOfLists
-from tests.client_core.producing import finish, producer, send
+from tests.support.client_core.cluster_of_lists import ClusterOfLists
+from tests.support.client_core.producing import finish, producer, send
 
 
 @pytest.fixture

@@ -18,9 +18,9 @@ from kcluster.wire.messages.heartbeat import HeartbeatRequest
 from kcluster.wire.messages.leave_group import LeaveGroupRequest
 from kcluster.wire.records.batches import patch
 from kcluster.wire.records.markers import Marker, build_marker
-from tests.client_core.group_members import group, member, until, write
-from tests.client_core.group_of_lists import EMPTY, PREPARING, GroupOfLists
-from tests.seeds import quick_first
+from tests.support.client_core.group_members import group, member, until, write
+from tests.support.client_core.group_of_lists import EMPTY, PREPARING, GroupOfLists
+from tests.support.seeds import quick_first
 
 BOTH = pytest.mark.parametrize("assignor", [RANGE, COOPERATIVE_STICKY])
 

@@ -15,9 +15,9 @@ from kcluster.wire.messages import delete_groups as dg
 from kcluster.wire.messages import find_coordinator as fc
 from kcluster.wire.messages import list_groups as ls
 from kcluster.wire.messages.metadata import MetadataResponseBroker, MetadataResponseTopic
-from tests.client_core.administered import run
-from tests.client_core.cluster_of_lists import BROKERS
-from tests.client_core.coordinated import CLICKS_0, COORDINATOR, ORDERS_0, Coordinated
+from tests.support.client_core.administered import run
+from tests.support.client_core.cluster_of_lists import BROKERS
+from tests.support.client_core.coordinated import CLICKS_0, COORDINATOR, ORDERS_0, Coordinated
 
 
 @pytest.mark.parametrize("seed", range(5))

@@ -11,8 +11,8 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.messages.metadata import MetadataRequest
 from kcluster.wire.messages.produce import ProduceRequest
 from kcluster.wire.records.compression import Compression
-from tests.client_core.cluster_of_lists import ClusterOfLists
-from tests.client_core.producing import finish, producer, send
+from tests.support.client_core.cluster_of_lists import ClusterOfLists
+from tests.support.client_core.producing import finish, producer, send
 
 
 def test_records_of_one_key_share_a_partition_and_keep_their_order() -> None:

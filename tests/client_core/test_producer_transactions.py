@@ -18,9 +18,9 @@ from kcluster.errors import (
     TransactionAborted,
     UsageError,
 )
-from tests.client_core.transactional import ORDERS, Producer
-from tests.client_core.transactions_of_lists import TransactionsOfLists
-from tests.seeds import quick_first
+from tests.support.client_core.transactional import ORDERS, Producer
+from tests.support.client_core.transactions_of_lists import TransactionsOfLists
+from tests.support.seeds import quick_first
 
 BOTH = pytest.mark.parametrize("cluster", [1, 2], ids=["v1", "v2"], indirect=True)
 

@@ -26,9 +26,9 @@ from kcluster.wire.messages import delete_topics as dt
 from kcluster.wire.messages import describe_configs as dc
 from kcluster.wire.messages import find_coordinator as fc
 from kcluster.wire.messages import incremental_alter_configs as ac
-from tests.client_core.cluster_of_lists import BROKERS, ClusterOfLists
-from tests.client_core.transactional import Producer
-from tests.client_core.transactions_of_lists import TransactionsOfLists
+from tests.support.client_core.cluster_of_lists import BROKERS, ClusterOfLists
+from tests.support.client_core.transactional import Producer
+from tests.support.client_core.transactions_of_lists import TransactionsOfLists
 
 THROTTLED = ErrorCode.THROTTLING_QUOTA_EXCEEDED
 ORDERS_0 = TopicPartition("orders", 0)

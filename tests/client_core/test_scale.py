@@ -16,9 +16,9 @@ from kcluster.wire.consumer_protocol import Subscription
 from kcluster.wire.messages.list_offsets import ListOffsetsRequest
 from kcluster.wire.records.batches import Record, build_batch
 from kcluster.wire.records.compression import Compression
-from tests.client_core.cluster_of_lists import ClusterOfLists
-from tests.client_core.consuming import consumer, filled, read
-from tests.client_core.group_members import group, member, until
+from tests.support.client_core.cluster_of_lists import ClusterOfLists
+from tests.support.client_core.consuming import consumer, filled, read
+from tests.support.client_core.group_members import group, member, until
 
 BUFFER_BYTES = 1 << 20
 

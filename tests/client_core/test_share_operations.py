@@ -17,8 +17,8 @@ from kcluster.wire.messages import offset_commit as oc
 from kcluster.wire.messages import offset_delete as od
 from kcluster.wire.messages import offset_fetch as of
 from kcluster.wire.messages import share_group_describe as sd
-from tests.client_core.administered import run
-from tests.client_core.coordinated import ORDERS_0, Coordinated
+from tests.support.client_core.administered import run
+from tests.support.client_core.coordinated import ORDERS_0, Coordinated
 
 ORDERS_1 = TopicPartition("orders", 1)
 

@@ -7,8 +7,8 @@ import pytest
 
 from kcluster.client_core.transaction_errors import Then
 from kcluster.errors import ApiError, ErrorCode, ProducerFailed, ProducerFenced
-from tests.client_core.transactional import Producer
-from tests.client_core.transactions_of_lists import TransactionsOfLists
+from tests.support.client_core.transactional import Producer
+from tests.support.client_core.transactions_of_lists import TransactionsOfLists
 
 COORDINATOR = {
     Then.RETRY: "COORDINATOR_LOAD_IN_PROGRESS COORDINATOR_NOT_AVAILABLE NOT_COORDINATOR"

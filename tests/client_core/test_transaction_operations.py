@@ -15,7 +15,7 @@ from kcluster.wire.messages import describe_transactions as dt
 from kcluster.wire.messages import init_producer_id as ip
 from kcluster.wire.messages import list_transactions as lt
 from kcluster.wire.messages import write_txn_markers as wm
-from tests.client_core.administered import AdministeredLists, run
+from tests.support.client_core.administered import AdministeredLists, run
 
 COORDINATOR = 3
 ORDERS_0, ORDERS_1 = TopicPartition("orders", 0), TopicPartition("orders", 1)

@@ -2,6 +2,6 @@
 
 from __future__ import annotations
 
-from tests.cluster.fixtures import cluster, used_cluster
+from tests.support.cluster.fixtures import cluster, used_cluster
 
 __all__ = ["cluster", "used_cluster"]

@@ -14,7 +14,7 @@ import pytest
 from kcluster import Cluster
 from kcluster.basics.model import TopicPartition
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, UsageError
-from tests import commands
+from tests.support import commands
 
 pytestmark = pytest.mark.live
 

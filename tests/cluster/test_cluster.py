@@ -18,7 +18,7 @@ from kcluster.client import Producer
 from kcluster.cluster import ClusterTimeout
 from kcluster.errors import ApiError, ArgumentError, UsageError
 from kcluster.world import process_table
-from tests.commands import kcluster
+from tests.support.commands import kcluster
 
 pytestmark = pytest.mark.live
 

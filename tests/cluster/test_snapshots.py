@@ -11,7 +11,7 @@ import pytest
 
 from kcluster import Cluster
 from kcluster.errors import ProducerFenced, UsageError
-from tests import commands
+from tests.support import commands
 
 pytestmark = pytest.mark.live
 

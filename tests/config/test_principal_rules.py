@@ -7,7 +7,7 @@ import re
 import pytest
 
 from kcluster.config.principal_rules import parse_rules, user_of
-from tests.config.user_cases import MAPPED, REFUSED, UNSUPPORTED
+from tests.support.config.user_cases import MAPPED, REFUSED, UNSUPPORTED
 
 
 @pytest.mark.parametrize(("rules", "subject", "user"), MAPPED)

@@ -7,7 +7,7 @@ import pytest
 from kcluster.config import Settings
 from kcluster.config.start import kafka_name, read_start
 from kcluster.config.users import stored_warnings
-from tests.config.user_cases import SUPER_USERS
+from tests.support.config.user_cases import SUPER_USERS
 
 
 def test_a_compose_file_of_a_single_broker_is_understood() -> None:

@@ -11,7 +11,7 @@ import pytest
 from kcluster.core.turn import Append, DiskOperation, Files, Turn
 from kcluster.sim.disk import SimDisk
 from kcluster.world.disk import RealDisk
-from tests.conformance.ends import Ends, RealEnds, SimEnds
+from tests.support.conformance.ends import Ends, RealEnds, SimEnds
 
 
 class Disk(Files, Protocol):

@@ -9,7 +9,7 @@ import pytest
 
 from kcluster.core.turn import Append, Received, Send, Sync, Synced, Timer
 from kcluster.wire.bus.servers import Ack, Announce, Envelope, Heartbeat, Push
-from tests.conformance.ends import Ends
+from tests.support.conformance.ends import Ends
 
 
 class Rang(Timer):

@@ -5,8 +5,8 @@ from __future__ import annotations
 from kcluster.core.turn import Request
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec.frame import SIZE
-from tests.core.broker.stage import Stage
 from tests.fuzz.inputs import Reader, mended
+from tests.support.core.broker.stage import Stage
 
 REQUESTS_MAX = 4
 

@@ -26,9 +26,9 @@ from kcluster.core.turn import Append, Sync, Synced, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.sim.disk import SimDisk, SimFile
 from kcluster.wire.records.batches import HEADER, LENGTH_OVERHEAD, check_crc
-from tests.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
 from tests.fuzz.inputs import Reader, mended
 from tests.fuzz.wire_targets import replayed
+from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
 
 CONFIG = LogConfig(segment_bytes=2000, index_interval_bytes=0, retention_ms=-1)
 RESTARTS = (Restart.CRASH, Restart.CLEAN, Restart.LOSSY)

@@ -64,7 +64,7 @@ def search(target: str, seconds: int, corpus: Path, crashes: Path) -> None:
         Source.function = instrumented  # type: ignore[method-assign, assignment]
         from kcluster.wire.codec.message import warm
         from tests.fuzz.targets import INPUT_BYTES, TARGETS, run_target
-        from tests.wire.samples import classes_and_versions
+        from tests.support.wire.samples import classes_and_versions
 
     assert target in TARGETS
     if target in CODEC_TARGETS:

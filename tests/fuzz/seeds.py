@@ -35,11 +35,11 @@ from kcluster.wire.records import group_records
 from kcluster.wire.records.batches import BatchBuilder, Record, build_batch
 from kcluster.wire.records.compression import Compression, compress
 from kcluster.wire.records.walk import empty_batch
-from tests.core.broker.stage import fetch, produce
-from tests.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
 from tests.fuzz.inputs import Writer
 from tests.fuzz.log_targets import CONFIG
-from tests.wire.samples import sample
+from tests.support.core.broker.stage import fetch, produce
+from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
+from tests.support.wire.samples import sample
 
 Seeds = Iterator[bytes]
 

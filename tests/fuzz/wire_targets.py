@@ -38,9 +38,9 @@ from kcluster.wire.records.batches import (
 from kcluster.wire.records.compression import Compression, decompress
 from kcluster.wire.records.piecewise import unpack
 from kcluster.wire.records.skim import skim
-from tests.core.coordinators.fake_log import FakeShardLog
-from tests.core.log.bench import TP, WALL_MS
 from tests.fuzz.inputs import Reader, mended
+from tests.support.core.coordinators.fake_log import FakeShardLog
+from tests.support.core.log.bench import TP, WALL_MS
 
 LONG = range(-(1 << 63), 1 << 63)
 

@@ -11,13 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.live.clusters import (
-    LiveCluster,
-    cluster,
-    group_brokers,
-    shared_cluster,
-    topic,
-)
+from tests.support.live.clusters import LiveCluster, cluster, group_brokers, shared_cluster, topic
 
 __all__ = ["shared_cluster", "group_brokers", "topic", "cluster"]
 

@@ -22,7 +22,7 @@ from kcluster.client.admin import admin_for
 from kcluster.client.transport.connect import Target
 from kcluster.wire.bus.control import Heal, SetFault
 from kcluster.wire.bus.faults import LinkFault
-from tests.live.clusters import LiveCluster
+from tests.support.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 

@@ -26,7 +26,7 @@ import pytest
 
 from kcluster.client import Admin, ApiError, Consumer, Producer
 from kcluster.world.process_table import cpu_ms
-from tests.live.clusters import LiveCluster
+from tests.support.live.clusters import LiveCluster
 
 BATCH_BYTES = 64 << 10
 LINGER_MS = 5

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Iterator
 
 from kcluster.supervisor_client.find import connect, running_cluster
-from tests.live.killing import Brokers, KclusterBrokers, PeerBrokers
+from tests.support.live.killing import Brokers, KclusterBrokers, PeerBrokers
 
 EXIT_LOST = 11
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from kcluster.client import Admin, Consumer, Producer
-from tests.java import tools
+from tests.compat.java import tools
 from tests.measure.clusters import own_cluster
 
 TOPIC = "full"

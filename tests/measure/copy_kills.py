@@ -31,7 +31,7 @@ from kcluster import Cluster
 from kcluster.basics.model import TopicPartition
 from kcluster.client import Admin
 from kcluster.errors import ApiError
-from tests.live.killing import PeerBrokers
+from tests.support.live.killing import PeerBrokers
 
 TOPICS = {"orders": 12, "payments": 3, "customers": 3}
 PARTITIONS = [

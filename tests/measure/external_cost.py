@@ -12,7 +12,7 @@ from __future__ import annotations
 import argparse
 import json
 
-from tests.external.made_up import Group, MadeUpKafka
+from tests.support.remote.made_up import Group, MadeUpKafka
 
 
 def measure(partitions: int, groups: int, seconds: int) -> dict[str, object]:

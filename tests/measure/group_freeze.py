@@ -31,11 +31,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import psutil
 
-from tests.live import killing
-from tests.live.group_members import CLASSIC, CONSUMER
-from tests.live.group_run import Plan, Run, new_topic
-from tests.live.killing import Brokers, KclusterBrokers
 from tests.measure.clusters import parse, reach
+from tests.support.live import killing
+from tests.support.live.group_members import CLASSIC, CONSUMER
+from tests.support.live.group_run import Plan, Run, new_topic
+from tests.support.live.killing import Brokers, KclusterBrokers
 
 GROUPS = (
     "confluent-kafka,confluent-kafka:static,confluent-kafka:consumer,kafka-python,aiokafka,kcluster"

@@ -28,7 +28,7 @@ from kcluster.core.coordinators.shard import Phase
 from kcluster.core.turn import Event
 from kcluster.wire.records.batches import TRANSACTIONAL, build_batch
 from kcluster.wire.records.markers import Marker, build_marker
-from tests.core.broker.groups_stage import OFFSETS, Groups
+from tests.support.core.broker.groups_stage import OFFSETS, Groups
 
 PARTITIONS = 12
 WALL_MS = 1_700_000_000_000

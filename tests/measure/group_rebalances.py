@@ -10,7 +10,7 @@
     python -m tests.measure.group_rebalances --client java --bootstrap HOST:PORT --peer-script FILE
                                                        any other Kafka cluster, for comparison
 
-`tests/live/group_run.py` describes a run and its report, which is printed as one JSON object a run.
+`tests/support/live/group_run.py` describes a run and its report, which is printed as one JSON object a run.
 
 Kills in quick succession tell more of a client than of the cluster. When librdkafka loses a broker
 that it connected to less than 10 s before, it waits up to 10 s until it tries again, and its
@@ -29,10 +29,11 @@ import time
 from dataclasses import replace
 from pathlib import Path
 
-from tests.live.group_figures import conclusion
-from tests.live.group_history import Heard
-from tests.live.group_members import CLASSIC, CONSUMER, LIBRARIES
-from tests.live.group_run import (
+from tests.measure.clusters import EXIT_LOST, parse, reach
+from tests.support.live.group_figures import conclusion
+from tests.support.live.group_history import Heard
+from tests.support.live.group_members import CLASSIC, CONSUMER, LIBRARIES
+from tests.support.live.group_run import (
     QUICK_HEARTBEAT_MS,
     QUICK_KILLS,
     QUICK_REBALANCES,
@@ -41,8 +42,7 @@ from tests.live.group_run import (
     Run,
     new_topic,
 )
-from tests.live.killing import Brokers
-from tests.measure.clusters import EXIT_LOST, parse, reach
+from tests.support.live.killing import Brokers
 
 
 def write_lines(path: Path, heard: list[Heard]) -> None:

@@ -64,8 +64,8 @@ from kcluster.wire.messages.sync_group import (
     SyncGroupRequestAssignment,
     SyncGroupResponse,
 )
-from tests.live import killing
 from tests.measure.clusters import parse, reach
+from tests.support.live import killing
 
 VERSIONS = {8: 9, 10: 4, 11: 9, 12: 4, 13: 5, 14: 5}
 """By API key; what new clients speak."""

@@ -5,7 +5,7 @@
                                                                any Kafka brokers
     python -m tests.measure.hostile_bytes --only slow --slow 4000
 
-`tests/live/hostile.py` describes the client and the course of each input. Prints one JSON object.
+`tests/support/live/hostile.py` describes the client and the course of each input. Prints one JSON object.
 Ends with 11 when an input got an answer that its table does not allow.
 """
 
@@ -17,9 +17,9 @@ import os
 import sys
 from typing import Any
 
-from tests.live.clusters import LiveCluster
-from tests.live.hostile import Siege, besiege
-from tests.live.hostile_frames import INPUTS
+from tests.support.live.clusters import LiveCluster
+from tests.support.live.hostile import Siege, besiege
+from tests.support.live.hostile_frames import INPUTS
 
 EXIT_WRONG = 11
 

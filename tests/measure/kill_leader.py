@@ -21,9 +21,9 @@ import statistics
 import sys
 import time
 
-from tests.live import killing
-from tests.live.killing import Brokers, Writer
 from tests.measure.clusters import EXIT_LOST, parse, reach
+from tests.support.live import killing
+from tests.support.live.killing import Brokers, Writer
 
 
 def fault_once(brokers: Brokers, fault: str, topic: str, count: int, writer: Writer) -> int:

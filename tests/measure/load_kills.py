@@ -34,14 +34,14 @@ from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect
 from kcluster.tools.chaos.load.load import Load, LoadPlan
 from kcluster.wire.bus import control as c
-from tests.live import killing
-from tests.live.load_faults import (
+from tests.measure.clusters import own_cluster
+from tests.support.live import killing
+from tests.support.live.load_faults import (
     await_acknowledgements,
     await_running,
     kill_any,
     kill_with_followers_asleep,
 )
-from tests.measure.clusters import own_cluster
 
 NEXT_S = (0.3, 1.2)
 PAUSE_MS = (100, 6000)

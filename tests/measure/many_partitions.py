@@ -53,10 +53,10 @@ from kcluster.wire.messages.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 )
-from tests.live import killing
-from tests.live.load_faults import await_acknowledgements, await_running
 from tests.measure.clusters import own_cluster
-from tests.raw_connection import Connection
+from tests.support.live import killing
+from tests.support.live.load_faults import await_acknowledgements, await_running
+from tests.support.raw_connection import Connection
 
 WIDE = "wide"
 BUSY_LOOP = "import time; end = time.monotonic() + 300\nwhile time.monotonic() < end: pass"

@@ -24,7 +24,7 @@ from kcluster.client.producer import Producer
 from kcluster.client.transport.connect import over_tcp
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.core.log import checkpoints
-from tests.live.clusters import LiveCluster
+from tests.support.live.clusters import LiveCluster
 
 GB = 1 << 30
 VALUE = bytes(range(256)) * 250

@@ -20,7 +20,7 @@ from pathlib import Path
 from confluent_kafka import Producer
 
 from kcluster.client import Admin
-from tests.java import tools
+from tests.compat.java import tools
 from tests.measure.client_rate import TIMEOUT_S, has_leaders
 
 RECORDS = {100: 300_000, 1024: 100_000}

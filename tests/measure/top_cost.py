@@ -29,7 +29,7 @@ from pathlib import Path
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.tui.terminal.background import QUERY
-from tests.live.clusters import LiveCluster
+from tests.support.live.clusters import LiveCluster
 
 NAME = "cost"
 COMMAND = [sys.executable, "-m", "kcluster.cli.main"]

@@ -41,8 +41,8 @@ import psutil
 from kcluster.client import Producer
 from kcluster.supervisor_client.passwords import ADMIN
 from kcluster.world.process_table import rss_bytes
-from tests.live.clusters import LiveCluster
-from tests.live.raw_sign_in import RawClient
+from tests.support.live.clusters import LiveCluster
+from tests.support.live.raw_authentication import RawClient
 
 COUNT = 1000
 AT_ONCE = 50

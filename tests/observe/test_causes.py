@@ -11,8 +11,8 @@ from kcluster.core import traces as t
 from kcluster.observe.causes import explain
 from kcluster.observe.process_history import UNKNOWN
 from kcluster.wire.bus.faults import DiskFault
-from tests.client.made_up_journal import NOON_MS, MadeUpJournal, clock
-from tests.observe.histories import ORDERS, history
+from tests.support.client.made_up_journal import NOON_MS, MadeUpJournal, clock
+from tests.support.observe.histories import ORDERS, history
 
 
 def created(journal: MadeUpJournal, at: float = 0) -> None:

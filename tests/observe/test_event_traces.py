@@ -9,7 +9,7 @@ from kcluster.core import traces as t
 from kcluster.observe.event_traces import trace_of
 from kcluster.processes.supervisor.event_texts import Fields
 from kcluster.wire.bus.events import ClusterEvent, from_line, to_line
-from tests.client.made_up_journal import MadeUpJournal
+from tests.support.client.made_up_journal import MadeUpJournal
 
 ELECTED = t.Elected("orders", 2, 1, 3, 5, "isr", "died")
 

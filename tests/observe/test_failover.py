@@ -17,8 +17,8 @@ from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.events import ClusterEvent
-from tests.client.made_up_journal import MadeUpJournal
-from tests.observe.failovers import EPOCHS, fencing, image, returning
+from tests.support.client.made_up_journal import MadeUpJournal
+from tests.support.observe.failovers import EPOCHS, fencing, image, returning
 
 
 class FakeSupervisor:

@@ -12,7 +12,7 @@ from kcluster.observe.held_back import UNREPORTED_MS
 from kcluster.observe.held_back_texts import held_back_texts
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.wire.bus.monitoring import CoordinatedTransaction, OldestTransaction, ReplicaState
-from tests.observe.descriptions import described, image_of
+from tests.support.observe.descriptions import described, image_of
 
 ORDERS = bytes(15) + b"\1"
 BILLING, OTHER = 4, 7

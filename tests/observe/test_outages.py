@@ -15,7 +15,7 @@ from kcluster.observe.snapshot import (
     ReplicaStatus,
     SupervisorStatus,
 )
-from tests.client.made_up_journal import NOON_MS, MadeUpJournal
+from tests.support.client.made_up_journal import NOON_MS, MadeUpJournal
 
 ALL = [1, 2, 3]
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from kcluster.observe.progress import RecoveryDeadline, distances_of
 from kcluster.observe.snapshot import ClusterSnapshot
-from tests.tui import examples
+from tests.support.tui import examples
 
 DOWN = examples.snapshot()
 HEALTHY = examples.snapshot(is_third_down=False)

@@ -9,10 +9,10 @@ from kcluster.core import traces as t
 from kcluster.core.coordinators.groups import handovers
 from kcluster.wire.bus.events import to_line
 from kcluster.wire.consumer_protocol import Subscription, encode_assignment, encode_subscription
-from tests.client.made_up_journal import MadeUpJournal
-from tests.core.coordinators.groups.consumer.playbook import Heart, Topics
-from tests.core.coordinators.groups.playbook import Beat, Join, Leave, Sync, Wait
-from tests.observe.rebalances import Traced, assign, orders, said, two_members
+from tests.support.client.made_up_journal import MadeUpJournal
+from tests.support.core.coordinators.groups.consumer.playbook import Heart, Topics
+from tests.support.core.coordinators.groups.playbook import Beat, Join, Leave, Sync, Wait
+from tests.support.observe.rebalances import Traced, assign, orders, said, two_members
 
 
 def cooperative(name: str, *owned: int) -> Join:

@@ -8,8 +8,8 @@ from kcluster.observe import shares
 from kcluster.observe.rebalances import explain_group, lines_of
 from kcluster.observe.redeliveries import returned_lines, returned_records
 from kcluster.wire.bus.monitoring import ShareRange
-from tests.client.made_up_journal import MadeUpJournal, clock
-from tests.observe.shares import HELD, poisoned, returned, state
+from tests.support.client.made_up_journal import MadeUpJournal, clock
+from tests.support.observe.shares import HELD, poisoned, returned, state
 
 
 def test_the_deliveries_of_a_record_are_followed_through_shrinking_ranges() -> None:

@@ -7,7 +7,7 @@ import pytest
 from kcluster.observe.build_status import BrokerReport, build_snapshot
 from kcluster.observe.shortages import shortage_texts
 from kcluster.wire.bus.monitoring import Counters, Shortage, Traffic
-from tests.observe.descriptions import described, image_of
+from tests.support.observe.descriptions import described, image_of
 
 
 @pytest.mark.parametrize(

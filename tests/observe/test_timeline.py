@@ -9,8 +9,8 @@ from kcluster.core.metadata import records as r
 from kcluster.observe.timeline import Timeline
 from kcluster.wire.bus.control import Moment
 from kcluster.wire.bus.servers import ProcessState
-from tests.client.made_up_journal import MadeUpJournal
-from tests.observe.failovers import EPOCHS, begun, fencing, image, returning
+from tests.support.client.made_up_journal import MadeUpJournal
+from tests.support.observe.failovers import EPOCHS, begun, fencing, image, returning
 
 
 def tells(timeline: Timeline, golden: str) -> None:

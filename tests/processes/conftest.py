@@ -9,9 +9,7 @@ import pytest
 
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.servers.zygote import ENTRIES
-from tests.processes.toy_clusters import (
-    ToyCluster,
-)
+from tests.support.processes.toy_clusters import ToyCluster
 
 
 @pytest.fixture
@@ -25,7 +23,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def workdir(home: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Workdir]:
     """The directory of a toy cluster whose `Supervisor` a test runs in its own process."""
     for server in ENTRIES:
-        monkeypatch.setitem(ENTRIES, server, "tests.processes.toy")
+        monkeypatch.setitem(ENTRIES, server, "tests.support.processes.toy")
     workdir = Workdir.claim("toys")
     workdir.set_up_brokers(1, None)
     workdir.open_sockets()

@@ -8,7 +8,7 @@ from pathlib import Path
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.processes.datadir.journal import FILES, TAIL_BYTES, Journal, last_events, read_events
 from kcluster.wire.bus.events import ClusterEvent, first_after_loss, from_line, to_line
-from tests.processes.events import event, of_partition
+from tests.support.processes.events import event, of_partition
 
 
 def seqs(directory: Path) -> list[int]:

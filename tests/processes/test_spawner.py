@@ -22,7 +22,13 @@ from kcluster.processes.supervisor.spawner import OnExit, Spawner
 from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
 from kcluster.wire.bus import control as c
 from kcluster.world import platform
-from tests.processes.toy_clusters import ToyCluster, is_alive, misbehave, wait_until, zygote_of
+from tests.support.processes.toy_clusters import (
+    ToyCluster,
+    is_alive,
+    misbehave,
+    wait_until,
+    zygote_of,
+)
 
 Toys = Callable[..., ToyCluster]
 
@@ -36,7 +42,7 @@ def portable(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def is_forked(pid: int) -> bool:
     """Whether the process has the command line of its supervisor."""
-    return bool(psutil.Process(pid).cmdline()[-1] == "tests.processes.toy")
+    return bool(psutil.Process(pid).cmdline()[-1] == "tests.support.processes.toy")
 
 
 @live
@@ -110,7 +116,7 @@ def test_a_guard_that_cannot_be_forked_is_a_new_interpreter(
     monkeypatch.setattr(platform, "may_fork", lambda: False)
 
     async def run() -> int:
-        spawner = Spawner.fork(["tests.processes.toy"], is_portable=True)
+        spawner = Spawner.fork(["tests.support.processes.toy"], is_portable=True)
         await spawner.start(workdir.log_path(SUPERVISOR))
         supervisor = Supervisor(workdir, spawner, asyncio.get_running_loop())
         await supervisor.up(20_000)

@@ -23,7 +23,7 @@ from kcluster.processes.supervisor.supervisor import Supervisor
 from kcluster.processes.supervisor.waiting import Waiting
 from kcluster.wire.bus import control as c
 from kcluster.world.synced_sizes import SyncedSizes
-from tests.processes.toy_clusters import ToyCluster, is_alive, misbehave, wait_until
+from tests.support.processes.toy_clusters import ToyCluster, is_alive, misbehave, wait_until
 
 pytestmark = pytest.mark.live
 

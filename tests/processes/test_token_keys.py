@@ -9,7 +9,7 @@ import pytest
 
 from kcluster.errors import UsageError
 from kcluster.processes.datadir.token_keys import SETTING, TokenKeys
-from tests.core.signin.token_maker import key_set
+from tests.support.core.sasl.token_maker import key_set
 
 
 def test_changed_keys_are_read_and_unreadable_ones_leave_the_earlier(tmp_path: Path) -> None:

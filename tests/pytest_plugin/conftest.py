@@ -1,5 +1,5 @@
 """The fixtures of the tests of `Cluster`."""
 
-from tests.cluster.fixtures import cluster, used_cluster
+from tests.support.cluster.fixtures import cluster, used_cluster
 
 __all__ = ["cluster", "used_cluster"]

@@ -18,7 +18,7 @@ import pytest
 
 from kcluster import Cluster
 from kcluster.supervisor_client.find import MEMORY
-from tests.pytest_plugin.paths import PROJECTS
+from tests.support.pytest_plugin.paths import PROJECTS
 
 pytestmark = [pytest.mark.live, pytest.mark.long]
 

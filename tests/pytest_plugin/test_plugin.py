@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from kcluster import Cluster
-from tests.pytest_plugin.paths import PROJECTS
+from tests.support.pytest_plugin.paths import PROJECTS
 
 pytest_plugins = ["pytester"]
 pytestmark = pytest.mark.live

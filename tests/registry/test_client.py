@@ -12,10 +12,10 @@ from kcluster.errors import UsageError
 from kcluster.registry import client as module
 from kcluster.registry.client import Entry, Reference, Refused, RegistryClient, Unreachable
 from kcluster.registry.formats.schema import InvalidSchema
-from tests.client.authorities import Authority
-from tests.client.secure_broker import showing
-from tests.registry.scripted import answering, http
-from tests.registry.served import running
+from tests.support.client.authorities import Authority
+from tests.support.client.secure_broker import showing
+from tests.support.registry.scripted import answering, http
+from tests.support.registry.served import running
 
 
 def test_requests_share_a_connection_and_survive_its_end() -> None:

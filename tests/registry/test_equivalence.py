@@ -10,7 +10,7 @@ import pytest
 from kcluster.registry import parsed
 from kcluster.registry.formats.schema import Schema, parse
 from kcluster.registry.records import Version, entry_of
-from tests.registry.in_memory import InMemory, record, refers
+from tests.support.registry.in_memory import InMemory, record, refers
 
 INNER = json.loads(record("x", name="Inner")["schema"])
 REFERRING = record("a:Inner", references=refers("Inner"))

@@ -10,7 +10,7 @@ import pytest
 from kcluster.registry.client import Entry, Reference, Refused
 from kcluster.registry.formats.schema import InvalidValue, SchemaType
 from kcluster.registry.values import Undecodable, Values
-from tests.registry.direct import Direct
+from tests.support.registry.direct import Direct
 
 AVRO, JSON, PROTOBUF = SchemaType
 

@@ -11,7 +11,7 @@ from kcluster.registry import parsed
 from kcluster.registry.errors import RegistryError
 from kcluster.registry.formats.schema import DEPTH_MAX, Schema, parse
 from kcluster.registry.records import Entry
-from tests.registry.in_memory import InMemory, answer_to, record, refers
+from tests.support.registry.in_memory import InMemory, answer_to, record, refers
 
 
 def foreign(subject: str, schema_id: int, body: dict[str, Any], **in_key: int) -> Entry:

@@ -13,8 +13,8 @@ from kcluster.registry import client as module
 from kcluster.registry import retries
 from kcluster.registry.client import Refused, RegistryClient, Unreachable
 from kcluster.registry.values import Undecodable, Values
-from tests.registry.scripted import answering, http
-from tests.registry.served import listening
+from tests.support.registry.scripted import answering, http
+from tests.support.registry.served import listening
 
 OK, INT = http("200 OK", b"[]"), http("200 OK", b'{"schema":"\\"int\\""}')
 BUSY = http("503 Busy", b"")

@@ -11,7 +11,7 @@ import pytest
 
 from kcluster.registry.errors import RegistryError
 from kcluster.registry.records import NUMBER_MAX
-from tests.registry.in_memory import InMemory, answer_to, record, refers
+from tests.support.registry.in_memory import InMemory, answer_to, record, refers
 
 A, AB = record("a"), record("a", "b?")
 

@@ -12,7 +12,7 @@ from kcluster.errors import UsageError
 from kcluster.registry.client import Entry, Reference
 from kcluster.registry.formats.schema import SchemaType
 from kcluster.registry.schema_files import SchemaFiles, register_directory
-from tests.registry.served import Registry, record, running
+from tests.support.registry.served import Registry, record, running
 
 
 @pytest.fixture

@@ -12,8 +12,8 @@ import pytest
 
 from kcluster.registry import server
 from kcluster.registry.errors import RegistryError
-from tests.registry.in_memory import InMemory
-from tests.registry.served import listening
+from tests.support.registry.in_memory import InMemory
+from tests.support.registry.served import listening
 
 BODY = b'{"schema":"\\"int\\""}'
 REGISTER = b"POST /subjects/s/versions HTTP/1.1\r\n"

@@ -13,7 +13,7 @@ from kcluster.registry import values
 from kcluster.registry.client import Entry, RegistryClient, Unreachable
 from kcluster.registry.formats.schema import SchemaType
 from kcluster.registry.values import Undecodable, Values
-from tests.registry.served import Registry, record, running
+from tests.support.registry.served import Registry, record, running
 
 PROTO = 'syntax = "proto3"; message A { string a = 1; } message B { string b = 1; }'
 

@@ -4,7 +4,7 @@ and no committed offset is lost."""
 import pytest
 
 from kcluster.sim.simulation import Simulation
-from tests.seeds import quick_first
+from tests.support.seeds import quick_first
 
 
 @pytest.mark.parametrize("seed", quick_first([2, 3, 1], 1))

@@ -21,7 +21,7 @@ from kcluster.sim.faults import Faults
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import encode
 from kcluster.wire.messages import create_topics as ct
-from tests.seeds import quick_first
+from tests.support.seeds import quick_first
 
 KINDS = ("kill", "kill in turn", "kill in turn", "pause", "cut", "isolate", "weather", "weather",
          "coordinator", "coordinator", "power")  # fmt: skip

@@ -5,7 +5,7 @@ import pytest
 from kcluster.check.seen import InvariantViolated
 from kcluster.core.coordinators.groups.sessions import Sessions
 from kcluster.sim.simulation import Simulation
-from tests.seeds import quick_first
+from tests.support.seeds import quick_first
 
 
 @pytest.mark.parametrize("seed", quick_first([2, 3, 1], 1))

@@ -12,7 +12,7 @@ from kcluster.sim.role_faults import KINDS_OF_MESSAGES, ON_ROLES
 from kcluster.sim.scheduler import Scheduler
 from kcluster.sim.simulation import Simulation
 from kcluster.wire.bus import servers as bus
-from tests.seeds import quick_first
+from tests.support.seeds import quick_first
 
 
 class Wire:

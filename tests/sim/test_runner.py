@@ -14,7 +14,7 @@ from kcluster.errors import UsageError
 from kcluster.sim.results import Header, ResultsFile, summarize
 from kcluster.sim.runner import WorkerFailed, Workers
 from kcluster.sim.trial import DIED, HUNG, Failure, Outcome, Trial, in_words, run
-from tests.seeds import quick_first
+from tests.support.seeds import quick_first
 
 LIMIT_S = 50.0
 TOY = """

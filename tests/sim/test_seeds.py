@@ -13,7 +13,7 @@ import pytest
 
 from kcluster.sim.simulation import Simulation
 from kcluster.sim.trial import Trial
-from tests.seeds import quick_first
+from tests.support.seeds import quick_first
 
 FIRST, LAST = (int(n) for n in os.environ.get("KCLUSTER_SEEDS", "2:7").split(":"))
 

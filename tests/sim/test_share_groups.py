@@ -5,7 +5,7 @@ import pytest
 from kcluster.sim.options import draw
 from kcluster.sim.simulation import Simulation
 from kcluster.sim.trial import Trial, run
-from tests.seeds import quick_first
+from tests.support.seeds import quick_first
 
 
 @pytest.mark.parametrize("seed", quick_first([2, 3, 4, 20], 1))

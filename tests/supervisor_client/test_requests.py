@@ -14,7 +14,7 @@ from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import encode
 from kcluster.wire.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from kcluster.wire.messages.metadata import MetadataRequest
-from tests.live.bus_requests import KafkaConnection
+from tests.support.live.bus_requests import KafkaConnection
 
 
 def test_a_repeated_request_does_not_wait_behind_the_one_that_timed_out(tmp_path: Path) -> None:

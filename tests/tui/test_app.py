@@ -20,8 +20,8 @@ from kcluster.tui.pages.overview import Overview
 from kcluster.tui.view import View
 from kcluster.tui.widgets.canvas import Canvas
 from kcluster.tui.widgets.dialog import Dialog, Field, Form, Prompt, confirm
-from tests.tui import examples
-from tests.tui.picturing import picture, text_of
+from tests.support.tui import examples
+from tests.support.tui.picturing import picture, text_of
 
 
 def after(keys: Sequence[str], view: View | None = None) -> Top:

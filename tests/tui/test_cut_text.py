@@ -18,7 +18,7 @@ from kcluster.tui.pages.partition import Partition
 from kcluster.tui.pages.topics import Topics
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain
-from tests.tui import examples
+from tests.support.tui import examples
 
 LONG = "payments.settlement.requests.europe-west.v2"
 PROBLEMS = [

@@ -30,8 +30,8 @@ from kcluster.tui.pages.topics import Topics
 from kcluster.tui.topics import actions
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain, width_of
-from tests.tui.examples import NOON_MS, event
-from tests.tui.picturing import assert_golden
+from tests.support.tui.examples import NOON_MS, event
+from tests.support.tui.picturing import assert_golden
 
 ADDRESS = "kafka.example.com:9092"
 REFUSED = {

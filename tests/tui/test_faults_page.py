@@ -12,9 +12,9 @@ from kcluster.tui.pages import faults
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain
 from kcluster.wire.bus.faults import ActiveFault
-from tests.client.made_up_journal import MadeUpJournal
-from tests.tui import examples
-from tests.tui.picturing import assert_golden, picture
+from tests.support.client.made_up_journal import MadeUpJournal
+from tests.support.tui import examples
+from tests.support.tui.picturing import assert_golden, picture
 
 SIZES = [(80, 24), (120, 40)]
 

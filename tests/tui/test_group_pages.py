@@ -24,9 +24,9 @@ from kcluster.tui.widgets.dialog import Form, Menu
 from kcluster.tui.widgets.lines import plain, width_of
 from kcluster.tui.widgets.symbols import ASCII
 from kcluster.wire.bus.monitoring import ShareRange
-from tests.observe.shares import HELD, state
-from tests.tui import examples, group_examples
-from tests.tui.picturing import assert_golden, text_of
+from tests.support.observe.shares import HELD, state
+from tests.support.tui import examples, group_examples
+from tests.support.tui.picturing import assert_golden, text_of
 
 
 @pytest.fixture(autouse=True)

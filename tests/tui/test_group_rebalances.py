@@ -16,9 +16,9 @@ from kcluster.tui.pages.group import OneGroup, RebalanceRows
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain, width_of
 from kcluster.wire.bus.events import ClusterEvent
-from tests.core.coordinators.groups.playbook import Leave
-from tests.observe.rebalances import two_members
-from tests.tui import examples, group_examples
+from tests.support.core.coordinators.groups.playbook import Leave
+from tests.support.observe.rebalances import two_members
+from tests.support.tui import examples, group_examples
 
 
 def test_the_journal_is_read_again_only_for_a_new_event_of_the_group(

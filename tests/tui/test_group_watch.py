@@ -13,7 +13,7 @@ from kcluster.tui.groups import watch as group_watch
 from kcluster.tui.groups.course import Course
 from kcluster.tui.groups.watch import FetchedGroups, GroupFeed
 from kcluster.tui.view import View
-from tests.tui import group_examples
+from tests.support.tui import group_examples
 
 
 class Clock:

@@ -9,7 +9,7 @@ from kcluster.client_core.results import GroupMember
 from kcluster.observe.held_back import HeldBack
 from kcluster.tui.groups.watch import GroupWatch
 from kcluster.tui.groups.why import idle, why
-from tests.tui.group_examples import Reading, group, member, partitions, watched
+from tests.support.tui.group_examples import Reading, group, member, partitions, watched
 
 ORDERS = partitions("orders", 4)
 FIRST, SECOND = member(1, ORDERS[:2]), member(2, ORDERS[2:])

@@ -25,8 +25,8 @@ from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain
 from kcluster.tui.widgets.symbols import UNICODE
 from kcluster.wire.bus.events import ClusterEvent
-from tests.tui import examples
-from tests.tui.picturing import assert_golden, text_of
+from tests.support.tui import examples
+from tests.support.tui.picturing import assert_golden, text_of
 
 LESSONS = read_all(SHIPPED / ENGLISH)
 SMALL, LARGE = (80, 24), (120, 40)

@@ -9,8 +9,8 @@ import pytest
 from kcluster.tools.chaos.load.published import Figures, Finding, PublishedLoad, PublishedVerdict
 from kcluster.tui.app import LEAVE_RUNNING, Top
 from kcluster.tui.overview.load_figures import LoadState, OtherLoads
-from tests.tui import examples
-from tests.tui.picturing import picture, text_of
+from tests.support.tui import examples
+from tests.support.tui.picturing import picture, text_of
 
 LOST = PublishedVerdict(
     "lost", 3_507, 247, 0, 0, 1_565.0,

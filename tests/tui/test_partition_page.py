@@ -11,9 +11,9 @@ from kcluster.tui.partitions.files import PartitionData, PartitionFiles
 from kcluster.tui.partitions.log_history import Cut, LogHistory
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import Line
-from tests.tui import examples, logs
-from tests.tui.examples import NOON_MS
-from tests.tui.picturing import assert_golden, picture
+from tests.support.tui import examples, logs
+from tests.support.tui.examples import NOON_MS
+from tests.support.tui.picturing import assert_golden, picture
 
 KILLED = ["broker 2 was fenced 2.3 ms after its process ended", "SIGKILL by kill-broker"]
 HISTORY = History(

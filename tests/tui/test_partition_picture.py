@@ -12,9 +12,9 @@ from kcluster.tui.partitions.log_history import NOTHING, Compacted, Cut, LogHist
 from kcluster.tui.partitions.picture import partition_picture, unequal_records
 from kcluster.tui.widgets.lines import plain, width_of
 from kcluster.tui.widgets.symbols import ASCII, UNICODE, Symbols
-from tests.client.made_up_journal import MadeUpJournal
-from tests.tui import logs
-from tests.tui.picturing import assert_golden
+from tests.support.client.made_up_journal import MadeUpJournal
+from tests.support.tui import logs
+from tests.support.tui.picturing import assert_golden
 
 DOWN = ("leader", "in-sync", "down")
 

@@ -7,8 +7,8 @@ from kcluster.observe.causes import Change, History
 from kcluster.observe.leaderships import Leadership
 from kcluster.tui.partitions.why import CHANGES_MAX, change_rows, leader_text
 from kcluster.tui.widgets.lines import plain, width_of
-from tests.tui import logs
-from tests.tui.examples import NOON_MS
+from tests.support.tui import logs
+from tests.support.tui.examples import NOON_MS
 
 CREATED = Change(1, NOON_MS, "created", "created: 1 partition, replication factor 3")
 KILLED = ["broker 3 was fenced 2.3 ms after its process ended", "SIGKILL by kill-broker"]

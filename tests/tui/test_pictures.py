@@ -18,8 +18,8 @@ from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain, width_of
 from kcluster.tui.widgets.symbols import ASCII
 from kcluster.wire.bus.faults import ActiveFault
-from tests.tui import examples
-from tests.tui.picturing import assert_golden, draw, picture
+from tests.support.tui import examples
+from tests.support.tui.picturing import assert_golden, draw, picture
 
 FRAME_MS = 100
 

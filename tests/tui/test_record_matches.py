@@ -13,8 +13,8 @@ from kcluster.tui.records.reading import ABORTED, OPEN, read_ranges
 from kcluster.tui.records.window import extents
 from kcluster.wire.records.batches import Record
 from kcluster.wire.records.search import Search
-from tests.tui import examples
-from tests.tui.made_up_topic import Topic
+from tests.support.tui import examples
+from tests.support.tui.made_up_topic import Topic
 
 
 @pytest.fixture(autouse=True)

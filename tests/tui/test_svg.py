@@ -12,8 +12,8 @@ import pytest
 from kcluster.tui.app import Top
 from kcluster.tui.terminal.svg import WIDTH, svg
 from kcluster.tui.widgets.colours import DARK, LIGHT
-from tests.tui import examples
-from tests.tui.picturing import draw
+from tests.support.tui import examples
+from tests.support.tui.picturing import draw
 
 SVG = "{http://www.w3.org/2000/svg}"
 

@@ -26,7 +26,7 @@ from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.monitoring import Counters
 from kcluster.wire.bus.monitoring import Traffic as Bytes
-from tests.tui import examples
+from tests.support.tui import examples
 
 
 def updated(snapshot: ClusterSnapshot | None = None) -> View:

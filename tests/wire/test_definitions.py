@@ -28,7 +28,7 @@ from kcluster.wire.records import (
     share_group_records,
     transaction_records,
 )
-from tests.wire.samples import ALL_CLASSES
+from tests.support.wire.samples import ALL_CLASSES
 
 HOME = Path(os.environ.get("KAFKA_PEER_HOME", Path.home() / ".cache" / "kafka-peer"))
 JAR = HOME / "libs" / "kafka-clients-4.3.1.jar"

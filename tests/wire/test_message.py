@@ -35,7 +35,7 @@ from kcluster.wire.messages.produce import (
     ProduceRequest,
     TopicProduceData,
 )
-from tests.wire.samples import ALL_CLASSES, classes_and_versions, sample, versions_of
+from tests.support.wire.samples import ALL_CLASSES, classes_and_versions, sample, versions_of
 
 every_class = pytest.mark.parametrize("cls", ALL_CLASSES, ids=lambda cls: cls.__name__)
 

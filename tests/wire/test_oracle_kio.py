@@ -20,7 +20,7 @@ from kio.serial import entity_reader, entity_writer
 
 from kcluster.wire.codec.message import Message, decode, encode
 from kcluster.wire.codec.plan import Struct, fields_of
-from tests.wire.samples import ALL_CLASSES, sample, versions_of
+from tests.support.wire.samples import ALL_CLASSES, sample, versions_of
 
 MESSAGES_EACH = 5
 

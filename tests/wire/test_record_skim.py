@@ -19,7 +19,7 @@ from kcluster.wire.records.batches import (
 )
 from kcluster.wire.records.compression import Compression
 from kcluster.wire.records.skim import skim, times
-from tests.wire.record_strategies import BASE_MS, codecs, records
+from tests.support.wire.record_strategies import BASE_MS, codecs, records
 
 every_codec = pytest.mark.parametrize("codec", list(Compression)[1:], ids=lambda c: c.name.lower())
 

@@ -27,7 +27,7 @@ from kcluster.wire.records.walk import (
     starts_empty_before,
     with_records,
 )
-from tests.wire.record_strategies import BASE_MS, codecs, records
+from tests.support.wire.record_strategies import BASE_MS, codecs, records
 
 
 def walk(batch: bytes | bytearray) -> tuple[bytes, list[Walked]]:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.world.epoll_loop import ServerLoop, new_loop
-from tests.world.harness import Harness
+from tests.support.world.harness import Harness
 
 
 @pytest.fixture

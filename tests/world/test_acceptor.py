@@ -13,8 +13,8 @@ from kcluster.world import platform
 from kcluster.world.descriptors import CLIENTS_MIN, FILES_MAX, OWN, shares
 from kcluster.world.tcp import acceptor
 from kcluster.world.tcp.acceptor import Bind
-from tests.world.descriptors import no_descriptor_left
-from tests.world.frames import echo, frame
+from tests.support.world.descriptors import no_descriptor_left
+from tests.support.world.frames import echo, frame
 
 
 def test_a_connection_is_closed_at_once_when_there_is_no_descriptor_for_it(harness: Any) -> None:

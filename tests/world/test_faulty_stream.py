@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.core.turn import Append, Request, Span, Turn
 from kcluster.wire.bus.faults import ClientFault
-from tests.world.frames import echo, frame
+from tests.support.world.frames import echo, frame
 
 HELLO = frame(b"hello")
 

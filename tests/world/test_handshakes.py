@@ -17,9 +17,9 @@ from kcluster.core.turn import ConnectionFailed
 from kcluster.processes.datadir.certificate_authority import issue_for_brokers, issue_for_client
 from kcluster.world.epoll_loop import ServerLoop
 from kcluster.world.tcp import handshakes, kafka_server
-from tests.world.frames import echo, frame
-from tests.world.harness import Harness
-from tests.world.tls_harness import TlsHarness
+from tests.support.world.frames import echo, frame
+from tests.support.world.harness import Harness
+from tests.support.world.tls_harness import TlsHarness
 
 HELLO = frame(b"hello")
 

@@ -12,7 +12,7 @@ import pytest
 from kcluster.core.turn import Append, Disconnected, Request, Span, Turn
 from kcluster.world.process_table import rss_bytes
 from kcluster.world.tcp import arenas, connection, kafka_server
-from tests.world.frames import METADATA, PRODUCE, echo, frame, large_frames
+from tests.support.world.frames import METADATA, PRODUCE, echo, frame, large_frames
 
 __all__ = ["large_frames"]
 

@@ -12,8 +12,8 @@ from kcluster.wire.bus.monitoring import Shortage
 from kcluster.world import shortages
 from kcluster.world.platform import file_limit
 from kcluster.world.shortages import DISK_BYTES, find_shortages
-from tests.world.descriptors import no_descriptor_left
-from tests.world.frames import PRODUCE, echo, frame
+from tests.support.world.descriptors import no_descriptor_left
+from tests.support.world.frames import PRODUCE, echo, frame
 
 GIB = 1 << 30
 ROOMY = Volume("/data", 100 * GIB, 50 * GIB)

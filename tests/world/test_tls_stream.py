@@ -12,7 +12,8 @@ from kcluster.core.turn import Disconnected
 from kcluster.processes.datadir.certificate_authority import issue_for_brokers
 from kcluster.world.epoll_loop import ServerLoop
 from kcluster.world.tcp.tls_stream import RECORD_BYTES
-from tests.world.frames import echo, frame, large_frames  # noqa: F401
+from tests.support.world.frames import echo, frame, large_frames  # noqa: F401
+from tests.support.world.tls_harness import TlsHarness
 from tests.world.test_faulty_stream import (  # noqa: F401
     server,
     test_a_connection_is_closed_in_the_middle_of_an_answer,
@@ -34,7 +35,6 @@ from tests.world.test_kafka_server import (  # noqa: F401
     test_no_requests_are_read_from_a_client_that_does_not_read_its_replies,
     test_pipelined_requests_are_answered_in_order_a_few_at_a_time,
 )
-from tests.world.tls_harness import TlsHarness
 
 
 @pytest.fixture(scope="module")

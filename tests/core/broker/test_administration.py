@@ -14,7 +14,7 @@ from kcluster.wire.messages import list_config_resources as resources
 from kcluster.wire.messages import list_partition_reassignments as reassignments
 from kcluster.wire.messages.describe_topic_partitions import DescribeTopicPartitionsRequest
 from kcluster.wire.messages.metadata import MetadataRequest
-from tests.core.broker.stage import Stage, batch, produce, produced
+from tests.support.core.broker.stage import Stage, batch, produce, produced
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from kcluster.core.turn import Request, StoodStill
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.fetch import FetchRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
-from tests.core.broker.stage import Member, Stage, batch, fetch, fetched, produce
+from tests.support.core.broker.stage import Member, Stage, batch, fetch, fetched, produce
 
 TOOK_MS = 10
 PAUSE_MS = int((TOOK_MS - 0.5) * admission.PAUSE_FACTOR)

@@ -23,7 +23,7 @@ from kcluster.wire.messages.list_offsets import (
     ListOffsetsTopic,
 )
 from kcluster.world.bus import FIRST_CONTROL_ID
-from tests.core.broker.stage import Stage, fetch, fetched, produce, produced
+from tests.support.core.broker.stage import Stage, fetch, fetched, produce, produced
 
 TOPIC = "orders"
 

@@ -13,7 +13,7 @@ from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from kcluster.wire.messages.fetch import FetchResponse
-from tests.core.broker.stage import Stage, fetch
+from tests.support.core.broker.stage import Stage, fetch
 
 
 def send(stage: Stage, request: Message, told: list[Any], *, to: int = 2) -> None:

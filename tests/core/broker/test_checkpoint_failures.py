@@ -10,7 +10,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.core.log import checkpoints as files
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import Replace
-from tests.core.broker.stage import TOPIC_ID, TP, Stage, produce
+from tests.support.core.broker.stage import TOPIC_ID, TP, Stage, produce
 
 NAMESAKE = bytes(reversed(TOPIC_ID))
 WRITTEN_MS = 6000

@@ -6,10 +6,10 @@ import pytest
 
 from kcluster.wire.bus.cleanup import CleanedLog, CleanedUp, CleanUp, Kept
 from kcluster.wire.records.batches import Record, build_batch
-from tests.core.broker.compacting import asked, end, work, write
-from tests.core.broker.compacting import stage as compacting
-from tests.core.broker.stage import Stage, produce
-from tests.core.broker.trimming import filled
+from tests.support.core.broker.compacting import asked, end, work, write
+from tests.support.core.broker.compacting import stage as compacting
+from tests.support.core.broker.stage import Stage, produce
+from tests.support.core.broker.trimming import filled
 
 CLIENT = -3
 DAY_MS = 86_400_000

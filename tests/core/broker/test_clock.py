@@ -5,8 +5,8 @@ from __future__ import annotations
 from kcluster.basics.model import SUPERVISOR
 from kcluster.core.metadata.records import ClockAdvanced
 from kcluster.wire.bus.clock_moves import ClockMoved, MoveClock
-from tests.core.broker.stage import Stage
-from tests.core.broker.trimming import filled
+from tests.support.core.broker.stage import Stage
+from tests.support.core.broker.trimming import filled
 
 DAY_MS = 86_400_000
 

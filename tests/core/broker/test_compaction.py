@@ -16,9 +16,18 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.records.batches import Record, batches, build_batch
-from tests.core.broker.compacting import BACKOFF_MS, SETTINGS, asked, end, keyed, stage, work, write
-from tests.core.broker.stage import TOPIC_ID, Stage, fetch, fetched, produce, produced
-from tests.core.broker.trimming import trim
+from tests.support.core.broker.compacting import (
+    BACKOFF_MS,
+    SETTINGS,
+    asked,
+    end,
+    keyed,
+    stage,
+    work,
+    write,
+)
+from tests.support.core.broker.stage import TOPIC_ID, Stage, fetch, fetched, produce, produced
+from tests.support.core.broker.trimming import trim
 
 
 def compact(made: Stage, id: int = 1) -> traces.LogCompacted:

@@ -12,7 +12,7 @@ from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.api_versions import ApiVersionsRequest
 from kcluster.wire.messages.metadata import MetadataRequest
-from tests.core.broker.stage import Member, Stage
+from tests.support.core.broker.stage import Member, Stage
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ from kcluster.wire.messages.leave_group import LeaveGroupRequest, MemberIdentity
 from kcluster.wire.messages.list_groups import ListGroupsRequest
 from kcluster.wire.messages.offset_delete import OffsetDeleteRequest
 from kcluster.wire.messages.offset_fetch import OffsetFetchRequest
-from tests.core.broker.groups_stage import (
+from tests.support.core.broker.groups_stage import (
     Groups,
     commit,
     delete,
@@ -30,8 +30,8 @@ from tests.core.broker.groups_stage import (
     sync,
     versions,
 )
-from tests.core.broker.heartbeats import beat
-from tests.core.broker.stage import TOPIC_ID
+from tests.support.core.broker.heartbeats import beat
+from tests.support.core.broker.stage import TOPIC_ID
 
 
 def owning(*partitions: int) -> list[TopicPartitions]:

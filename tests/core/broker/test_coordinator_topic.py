@@ -10,8 +10,8 @@ from kcluster.core.coordinators.transactions.transaction import Producer
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
 from kcluster.wire.records.batches import Record
-from tests.core.broker.groups_stage import OFFSETS, OFFSETS_ID, Groups
-from tests.core.broker.stage import Stage
+from tests.support.core.broker.groups_stage import OFFSETS, OFFSETS_ID, Groups
+from tests.support.core.broker.stage import Stage
 
 
 def test_an_id_is_served_by_the_shard_of_its_partition() -> None:

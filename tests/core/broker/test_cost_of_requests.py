@@ -19,7 +19,7 @@ from kcluster.core.broker.upkeep import PROBE_INTERVAL_MS
 from kcluster.core.turn import Received, Request, run_turn
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
-from tests.core.broker.stage import Member, Stage, fetch, produce
+from tests.support.core.broker.stage import Member, Stage, fetch, produce
 
 pytestmark = pytest.mark.skipif(
     sys.version_info[:2] != (3, 11), reason="other versions of Python count calls in another way"

@@ -15,8 +15,8 @@ from kcluster.wire.messages.list_offsets import (
     ListOffsetsTopic,
 )
 from kcluster.wire.records.batches import Record, build_batch
-from tests.core.broker.stage import Member, fetch, fetched, produce
-from tests.core.broker.trimming import filled, trim, trimmed
+from tests.support.core.broker.stage import Member, fetch, fetched, produce
+from tests.support.core.broker.trimming import filled, trim, trimmed
 
 EARLIEST = -2
 

@@ -17,12 +17,8 @@ from kcluster.wire.messages.create_topics import (
 )
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.heartbeat import HeartbeatRequest
-from tests.core.broker.groups_stage import (
-    OFFSETS_ID,
-    Groups,
-    versions,
-)
-from tests.core.broker.stage import Stage
+from tests.support.core.broker.groups_stage import OFFSETS_ID, Groups, versions
+from tests.support.core.broker.stage import Stage
 
 
 @pytest.mark.parametrize("version", versions(10))

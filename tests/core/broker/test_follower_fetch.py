@@ -12,7 +12,7 @@ from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages.fetch import FetchRequest
-from tests.core.broker.stage import Stage, fetch, fetched, produce, values_of
+from tests.support.core.broker.stage import Stage, fetch, fetched, produce, values_of
 
 RACKS = {1: "a", 2: "b", 3: "b"}
 

@@ -19,8 +19,8 @@ from kcluster.wire.messages.create_topics import (
     CreateTopicsRequest,
     CreateTopicsResponse,
 )
-from tests.core.broker.stage import Member, Stage
-from tests.core.controller.changes import CHANGES
+from tests.support.core.broker.stage import Member, Stage
+from tests.support.core.controller.changes import CHANGES
 
 
 def test_forwarded_requests_are_answered_by_the_controller_or_time_out() -> None:

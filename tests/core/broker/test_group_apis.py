@@ -20,7 +20,7 @@ from kcluster.wire.messages.offset_fetch import (
     OffsetFetchRequest,
 )
 from kcluster.wire.messages.sync_group import SyncGroupRequestAssignment
-from tests.core.broker.groups_stage import (
+from tests.support.core.broker.groups_stage import (
     Groups,
     commit,
     delete,
@@ -30,7 +30,7 @@ from tests.core.broker.groups_stage import (
     sync,
     versions,
 )
-from tests.core.broker.stage import TOPIC_ID
+from tests.support.core.broker.stage import TOPIC_ID
 
 # --- every version ------------------------------------------------------------------------
 

@@ -14,7 +14,7 @@ from kcluster.wire.messages.list_groups import ListGroupsRequest
 from kcluster.wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
 from kcluster.wire.records.batches import Record, build_batch
 from kcluster.wire.records.group_records import OffsetCommitKey, encode_key
-from tests.core.broker.groups_stage import (
+from tests.support.core.broker.groups_stage import (
     OFFSETS,
     OFFSETS_ID,
     Groups,
@@ -26,7 +26,7 @@ from tests.core.broker.groups_stage import (
     member,
     sync,
 )
-from tests.core.broker.stage import TOPIC_ID, batch
+from tests.support.core.broker.stage import TOPIC_ID, batch
 
 # --- somebody else's, and not yet ---------------------------------------------------------
 

@@ -11,8 +11,8 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages.heartbeat import HeartbeatRequest
 from kcluster.wire.messages.sync_group import SyncGroupRequestAssignment
-from tests.core.broker.groups_stage import Groups, join, member, sync
-from tests.core.broker.heartbeats import beat as consumer_beat
+from tests.support.core.broker.groups_stage import Groups, join, member, sync
+from tests.support.core.broker.heartbeats import beat as consumer_beat
 
 FREEZE_MS = 60_000
 SESSION_MS = 10_000

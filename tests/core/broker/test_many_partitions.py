@@ -14,7 +14,7 @@ from kcluster.wire.messages.produce import (
     ProduceRequest,
     TopicProduceData,
 )
-from tests.core.broker.stage import Stage, batch, produced
+from tests.support.core.broker.stage import Stage, batch, produced
 
 MANY = 5 * PARTITIONS_PER_TURN
 WIDE = bytes(16 * [1])

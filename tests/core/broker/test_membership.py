@@ -12,7 +12,7 @@ from kcluster.sim.disk import SimDisk
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages.init_producer_id import InitProducerIdRequest
-from tests.core.broker.stage import TOPIC_ID, TP, Member, Stage, produce, produced
+from tests.support.core.broker.stage import TOPIC_ID, TP, Member, Stage, produce, produced
 
 
 def test_registration_is_repeated_until_it_is_answered() -> None:

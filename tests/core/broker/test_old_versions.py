@@ -29,8 +29,8 @@ from kcluster.wire.messages.offset_for_leader_epoch import (
     OffsetForLeaderPartition,
     OffsetForLeaderTopic,
 )
-from tests.core.broker.apis.fake_broker import FakeBroker, ask, image, led
-from tests.core.broker.stage import TOPIC_ID, TP, Stage, fetch, fetched, produce, produced
+from tests.support.core.broker.apis.fake_broker import FakeBroker, ask, image, led
+from tests.support.core.broker.stage import TOPIC_ID, TP, Stage, fetch, fetched, produce, produced
 
 
 def versions(key: int) -> range:

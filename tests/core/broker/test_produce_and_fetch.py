@@ -21,7 +21,7 @@ from kcluster.wire.messages.offset_for_leader_epoch import (
 )
 from kcluster.wire.messages.produce import ProduceRequest
 from kcluster.wire.records.batches import TRANSACTIONAL
-from tests.core.broker.stage import (
+from tests.support.core.broker.stage import (
     TOPIC_ID,
     TP,
     Stage,
@@ -32,7 +32,7 @@ from tests.core.broker.stage import (
     produced,
     values_of,
 )
-from tests.core.caseless_disk import CaselessDisk
+from tests.support.core.caseless_disk import CaselessDisk
 
 
 def single(**configs: str) -> Stage:

@@ -6,7 +6,7 @@ from kcluster.basics.model import SUPERVISOR
 from kcluster.core.metadata.records import ClockAdvanced
 from kcluster.wire.bus.clock_moves import MoveClock
 from kcluster.wire.records.batches import Record, build_batch
-from tests.core.broker.stage import Stage, produce, produced
+from tests.support.core.broker.stage import Stage, produce, produced
 
 PRODUCER = 7
 

@@ -7,7 +7,7 @@ import pytest
 from kcluster.core.broker.refused_first_batches import PIPELINE_MS
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
-from tests.core.broker.stage import TOPIC_ID, Member, Stage, batch, produce, produced
+from tests.support.core.broker.stage import TOPIC_ID, Member, Stage, batch, produce, produced
 
 TAKEN, WAITS = ErrorCode.NONE, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
 

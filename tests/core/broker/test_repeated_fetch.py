@@ -13,10 +13,10 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.fetch import FetchRequest
 from kcluster.wire.records.batches import TRANSACTIONAL
-from tests.core.broker.markers import marker
-from tests.core.broker.short_ways import check_agreement
-from tests.core.broker.stage import Stage, batch, fetch, produce
-from tests.seeds import quick_first
+from tests.support.core.broker.markers import marker
+from tests.support.core.broker.short_ways import check_agreement
+from tests.support.core.broker.stage import Stage, batch, fetch, produce
+from tests.support.seeds import quick_first
 
 VERSIONS = [4, 5, 10, 11, 11, 12, 12, 13, 15, 16, 17, 18]
 

@@ -11,9 +11,9 @@ from kcluster.core.broker.fast_path import repeated_produce
 from kcluster.core.turn import Request
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.produce import ProduceRequest
-from tests.core.broker.short_ways import check_agreement
-from tests.core.broker.stage import TOPIC_ID, Stage, batch, produce
-from tests.seeds import quick_first
+from tests.support.core.broker.short_ways import check_agreement
+from tests.support.core.broker.stage import TOPIC_ID, Stage, batch, produce
+from tests.support.seeds import quick_first
 
 
 def frame_of(request: ProduceRequest, version: int, correlation: int, client: str) -> bytearray:

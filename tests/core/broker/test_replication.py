@@ -19,7 +19,15 @@ from kcluster.wire.messages.list_offsets import (
     ListOffsetsTopic,
 )
 from kcluster.wire.records.batches import Record, build_batch
-from tests.core.broker.stage import TOPIC_ID, Member, Stage, fetch, fetched, produce, produced
+from tests.support.core.broker.stage import (
+    TOPIC_ID,
+    Member,
+    Stage,
+    fetch,
+    fetched,
+    produce,
+    produced,
+)
 
 
 def trio(**settings: str) -> Stage:

@@ -12,8 +12,8 @@ from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.messages.create_topics import CreatableTopic, CreateTopicsRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 from kcluster.wire.messages.produce import TopicProduceData
-from tests.core.broker.request_faults import set_faults
-from tests.core.broker.stage import Member, Stage, batch, fetch, produce
+from tests.support.core.broker.request_faults import set_faults
+from tests.support.core.broker.stage import Member, Stage, batch, fetch, produce
 
 PRODUCE, FETCH = 0, 1
 REFUSED = ErrorCode.NOT_LEADER_OR_FOLLOWER

@@ -11,8 +11,8 @@ from kcluster.core.metadata.image import TOPIC_RESOURCE
 from kcluster.core.metadata.records import ConfigChanged
 from kcluster.core.turn import DiskOperation, Sync
 from kcluster.wire.records.batches import Record, build_batch
-from tests.core.broker.stage import TP, Member, Stage, produce
-from tests.core.broker.trimming import filled, trim, trimmed
+from tests.support.core.broker.stage import TP, Member, Stage, produce
+from tests.support.core.broker.trimming import filled, trim, trimmed
 
 WALL_MS = 1_700_000_000_000
 LOOKS_MS = 331_000

@@ -22,9 +22,9 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages.describe_transactions import DescribeTransactionsRequest
 from kcluster.wire.messages.list_transactions import ListTransactionsRequest
-from tests.core.broker.groups_stage import versions
-from tests.core.broker.stage import TOPIC_ID
-from tests.core.broker.transactions_stage import (
+from tests.support.core.broker.groups_stage import versions
+from tests.support.core.broker.stage import TOPIC_ID
+from tests.support.core.broker.transactions_stage import (
     ID,
     STATE,
     STATE_ID,

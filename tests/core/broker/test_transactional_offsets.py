@@ -23,8 +23,8 @@ from kcluster.wire.messages.txn_offset_commit import (
 )
 from kcluster.wire.records.batches import Record, build_batch
 from kcluster.wire.records.group_records import OffsetCommitKey, encode_key
-from tests.core.broker.groups_stage import OFFSETS, OFFSETS_ID, commit, fetch, versions
-from tests.core.broker.transactions_stage import ID, Transactions, end, initialize
+from tests.support.core.broker.groups_stage import OFFSETS, OFFSETS_ID, commit, fetch, versions
+from tests.support.core.broker.transactions_stage import ID, Transactions, end, initialize
 
 UNSTABLE = ErrorCode.UNSTABLE_OFFSET_COMMIT
 

@@ -15,8 +15,8 @@ from kcluster.wire.messages.list_offsets import (
     ListOffsetsTopic,
 )
 from kcluster.wire.records.batches import TRANSACTIONAL
-from tests.core.broker.markers import marker
-from tests.core.broker.stage import (
+from tests.support.core.broker.markers import marker
+from tests.support.core.broker.stage import (
     Member,
     Stage,
     batch,

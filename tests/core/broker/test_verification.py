@@ -21,8 +21,8 @@ from kcluster.wire.messages.end_txn import EndTxnResponse
 from kcluster.wire.messages.init_producer_id import InitProducerIdResponse
 from kcluster.wire.messages.produce import ProduceRequest
 from kcluster.wire.records.batches import TRANSACTIONAL
-from tests.core.broker.stage import TOPIC_ID, TP, batch, is_response, produce, produced
-from tests.core.broker.transactions_stage import (
+from tests.support.core.broker.stage import TOPIC_ID, TP, batch, is_response, produce, produced
+from tests.support.core.broker.transactions_stage import (
     ID,
     STATE_ID,
     TIMEOUT_MS,
@@ -32,7 +32,7 @@ from tests.core.broker.transactions_stage import (
     errors,
     initialize,
 )
-from tests.core.log.examples import EXAMPLES
+from tests.support.core.log.examples import EXAMPLES
 
 UNCERTAIN = ErrorCode.NOT_ENOUGH_REPLICAS
 V1 = 9

@@ -9,7 +9,7 @@ from kcluster.wire.bus import monitoring
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.api_versions import ApiVersionsRequest
-from tests.core.broker.stage import TOPIC_ID, TP, Member, Stage, batch, fetch, produce
+from tests.support.core.broker.stage import TOPIC_ID, TP, Member, Stage, batch, fetch, produce
 
 WATCHER = -3
 

@@ -11,8 +11,8 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.acl import Operation, Pattern, Permission, Resource
 from kcluster.wire.messages.create_acls import AclCreation, CreateAclsRequest
 from kcluster.wire.messages.delete_acls import DeleteAclsFilter, DeleteAclsRequest
-from tests.core.controller.playbook import Playbook
-from tests.core.controller.topic_requests import forward
+from tests.support.core.controller.playbook import Playbook
+from tests.support.core.controller.topic_requests import forward
 
 
 @pytest.fixture

@@ -17,8 +17,8 @@ from kcluster.wire.messages import elect_leaders as el
 from kcluster.wire.messages import unregister_broker as ub
 from kcluster.wire.messages import update_features as uf
 from kcluster.wire.messages.describe_quorum_request import PartitionData, TopicData
-from tests.core.controller.playbook import Playbook, only
-from tests.core.controller.topic_requests import forward
+from tests.support.core.controller.playbook import Playbook, only
+from tests.support.core.controller.topic_requests import forward
 
 PREFERRED, UNCLEAN = 0, 1
 

@@ -4,7 +4,7 @@ import pytest
 
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
-from tests.core.controller.playbook import Playbook, only
+from tests.support.core.controller.playbook import Playbook, only
 
 
 @pytest.fixture

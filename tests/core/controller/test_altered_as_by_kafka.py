@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from kcluster.core.metadata.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE
-from tests.core.controller.config_requests import SET, change
-from tests.core.controller.playbook import Playbook
+from tests.support.core.controller.config_requests import SET, change
+from tests.support.core.controller.playbook import Playbook
 
 RESOURCES = {
     "topic": (TOPIC_RESOURCE, "t"),

@@ -4,7 +4,7 @@ from kcluster.basics.limits import LIMITS
 from kcluster.core.metadata import records as r
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus import servers as bus
-from tests.core.controller.playbook import Playbook, messages, only
+from tests.support.core.controller.playbook import Playbook, messages, only
 
 
 def test_registration_is_answered_with_the_image_and_an_epoch_that_is_its_offset() -> None:

@@ -7,7 +7,7 @@ from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.traces import ClockAdvanced
 from kcluster.wire.bus.clock_moves import ClockMoved, MoveClock
-from tests.core.controller.playbook import Playbook, messages
+from tests.support.core.controller.playbook import Playbook, messages
 
 
 def test_the_clock_moves_once_for_each_request_and_never_back() -> None:

@@ -10,9 +10,9 @@ from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages import alter_configs as ac
 from kcluster.wire.messages import incremental_alter_configs as iac
-from tests.core.controller.config_requests import APPEND, DELETE, SET, SUBTRACT, change
-from tests.core.controller.playbook import Playbook
-from tests.core.controller.topic_requests import forward
+from tests.support.core.controller.config_requests import APPEND, DELETE, SET, SUBTRACT, change
+from tests.support.core.controller.playbook import Playbook
+from tests.support.core.controller.topic_requests import forward
 
 
 @pytest.fixture

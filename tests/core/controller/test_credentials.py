@@ -11,8 +11,8 @@ from kcluster.core.metadata.snapshot import decode_snapshot, encode_snapshot
 from kcluster.core.sasl.scram import credential_of
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages import alter_user_scram_credentials as m
-from tests.core.controller.playbook import Playbook
-from tests.core.controller.topic_requests import forward
+from tests.support.core.controller.playbook import Playbook
+from tests.support.core.controller.topic_requests import forward
 
 SHA_256, SHA_512 = ScramMechanism
 

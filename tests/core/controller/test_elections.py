@@ -6,7 +6,7 @@ from kcluster.basics.model import OFFSETS_TOPIC, SUPERVISOR
 from kcluster.core.traces import Elected, Warned
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
-from tests.core.controller.playbook import Playbook, messages, only
+from tests.support.core.controller.playbook import Playbook, messages, only
 
 MIN_2 = {"min.insync.replicas": "2"}
 

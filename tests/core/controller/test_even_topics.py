@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from kcluster.core.controller.placement import Load, place
 from kcluster.core.metadata.image import ClusterImage
-from tests.core.controller.rack_images import image_of
+from tests.support.core.controller.rack_images import image_of
 
 seeds = st.integers(0, 1000)
 

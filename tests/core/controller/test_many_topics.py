@@ -14,8 +14,8 @@ from kcluster.wire.messages import create_partitions as cp
 from kcluster.wire.messages import create_topics as ct
 from kcluster.wire.messages import delete_topics as dt
 from kcluster.wire.messages import incremental_alter_configs as ic
-from tests.core.controller.playbook import Playbook
-from tests.core.controller.topic_requests import create, forward, topic
+from tests.support.core.controller.playbook import Playbook
+from tests.support.core.controller.topic_requests import create, forward, topic
 
 FEW, MANY = 100, 400
 

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from kcluster.core.controller.controller import LEADERS_RETURN_MOST_MS
 from kcluster.core.metadata.records import PartitionChanged
-from tests.core.controller.playbook import Playbook
+from tests.support.core.controller.playbook import Playbook
 
 BROKERS = (1, 2, 3)
 IDS = st.sampled_from(BROKERS)

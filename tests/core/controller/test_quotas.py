@@ -11,8 +11,8 @@ from kcluster.core.metadata.quotas import Entity, entity_of
 from kcluster.core.metadata.snapshot import decode_snapshot, encode_snapshot
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages import alter_client_quotas_request as m
-from tests.core.controller.playbook import Playbook
-from tests.core.controller.topic_requests import forward
+from tests.support.core.controller.playbook import Playbook
+from tests.support.core.controller.topic_requests import forward
 
 APP = entity_of(client_id="app")
 

@@ -9,7 +9,7 @@ import pytest
 
 from kcluster.core.controller.placement import place
 from kcluster.core.metadata.image import ClusterImage
-from tests.core.controller.rack_images import image_of
+from tests.support.core.controller.rack_images import image_of
 
 
 def racks_of(image: ClusterImage, replicas: list[int]) -> list[str | None]:

@@ -14,8 +14,8 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import encode
 from kcluster.wire.messages import alter_partition_reassignments as apr
-from tests.core.controller.playbook import Playbook, only
-from tests.core.controller.topic_requests import forward
+from tests.support.core.controller.playbook import Playbook, only
+from tests.support.core.controller.topic_requests import forward
 
 MIN_2 = {"min.insync.replicas": "2"}
 

@@ -14,8 +14,8 @@ from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import Message, decode, encode
 from kcluster.wire.messages import create_topics as ct
 from kcluster.wire.messages import delete_topics as dt
-from tests.core.controller.changes import CHANGES, CREATION, DELETION
-from tests.core.controller.playbook import Playbook, only
+from tests.support.core.controller.changes import CHANGES, CREATION, DELETION
+from tests.support.core.controller.playbook import Playbook, only
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from kcluster.core.turn import StoodStill
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus import servers as bus
-from tests.core.controller.playbook import Playbook, messages, only
+from tests.support.core.controller.playbook import Playbook, messages, only
 
 MIN_2 = {"min.insync.replicas": "2"}
 

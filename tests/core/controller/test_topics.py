@@ -15,8 +15,8 @@ from kcluster.wire.codec.message import encode
 from kcluster.wire.messages import create_partitions as cp
 from kcluster.wire.messages import create_topics as ct
 from kcluster.wire.messages import delete_topics as dt
-from tests.core.controller.playbook import Playbook, only
-from tests.core.controller.topic_requests import NUMBERS, create, forward, topic
+from tests.support.core.controller.playbook import Playbook, only
+from tests.support.core.controller.topic_requests import NUMBERS, create, forward, topic
 
 
 def assigned(*replicas: list[int]) -> list[ct.CreatableReplicaAssignment]:

@@ -6,7 +6,7 @@ from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Send
 from kcluster.wire.bus import monitoring
-from tests.core.controller.playbook import Playbook
+from tests.support.core.controller.playbook import Playbook
 
 WATCHER = -3
 

@@ -9,10 +9,10 @@ import pytest
 from kcluster.core.log.partition_log import PartitionLog
 from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch
 from kcluster.wire.records.latest_records import LatestRecords
-from tests.core.log.bench import WALL_MS, Bench
-from tests.core.log.compacting import compact, compacted_config
-from tests.core.log.transacting import end
-from tests.seeds import quick_first
+from tests.support.core.log.bench import WALL_MS, Bench
+from tests.support.core.log.compacting import compact, compacted_config
+from tests.support.core.log.transacting import end
+from tests.support.seeds import quick_first
 
 STEPS = 300
 KINDS = {"plain": 4, "deletion": 1, "transactional": 4, "commit": 2, "abort": 1, "compaction": 0.5}

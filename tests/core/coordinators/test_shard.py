@@ -17,7 +17,7 @@ from kcluster.core.traces import Warned
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire.records.batches import Record
-from tests.core.coordinators.fake_log import FakeShardLog
+from tests.support.core.coordinators.fake_log import FakeShardLog
 
 COMMIT_MS = 3_000
 

@@ -16,8 +16,8 @@ from kcluster.core.log.compaction import plan
 from kcluster.core.log.partition_log import PartitionLog
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.records.batches import Record, build_batch
-from tests.core.log.bench import Bench, batch
-from tests.core.log.compacting import compact, compacted_config, content
+from tests.support.core.log.bench import Bench, batch
+from tests.support.core.log.compacting import compact, compacted_config, content
 
 DAY_MS = 86_400_000
 

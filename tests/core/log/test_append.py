@@ -13,7 +13,7 @@ from kcluster.core.turn import Append, Synced, Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.sim.disk import SimDisk
 from kcluster.wire.records.batches import Record, build_batch, patch
-from tests.core.log.bench import DIRECTORY, TP, WALL_MS, Bench, batch
+from tests.support.core.log.bench import DIRECTORY, TP, WALL_MS, Bench, batch
 
 SMALL = LogConfig(segment_bytes=250, retention_ms=-1)
 

@@ -25,8 +25,8 @@ from kcluster.wire.records.batches import (
 )
 from kcluster.wire.records.compression import Compression
 from kcluster.wire.records.walk import start_empty_at, starts_empty_before
-from tests.core.log.bench import DIRECTORY, WALL_MS, Bench
-from tests.core.log.compacting import (
+from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench
+from tests.support.core.log.compacting import (
     Writer,
     clean_now,
     compact,
@@ -35,8 +35,8 @@ from tests.core.log.compacting import (
     living,
     records_in,
 )
-from tests.core.log.compaction_model import check_against
-from tests.seeds import quick_first
+from tests.support.core.log.compaction_model import check_against
+from tests.support.seeds import quick_first
 
 HISTORIES = int(os.environ.get("KCLUSTER_HISTORIES", "200"))
 

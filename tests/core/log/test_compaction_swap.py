@@ -14,8 +14,8 @@ from kcluster.core.log.partition_log import Restart
 from kcluster.core.log.retention import DeletionDue, delete_files
 from kcluster.core.turn import Span
 from kcluster.errors import CorruptLogError
-from tests.core.log.bench import DIRECTORY, Bench
-from tests.core.log.compacting import (
+from tests.support.core.log.bench import DIRECTORY, Bench
+from tests.support.core.log.compacting import (
     FragileDisk,
     Killed,
     Writer,
@@ -25,8 +25,8 @@ from tests.core.log.compacting import (
     content,
     living,
 )
-from tests.core.log.compaction_model import check_against
-from tests.seeds import quick_first
+from tests.support.core.log.compaction_model import check_against
+from tests.support.seeds import quick_first
 
 
 def story(seed: int) -> tuple[Bench, Writer, FragileDisk]:

@@ -9,8 +9,8 @@ from kcluster.core.log.partition_log import Restart
 from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError
 from kcluster.sim.disk import SimFile
-from tests.core.log.bench import DIRECTORY, Bench, batch
-from tests.core.log.filled import CONFIG, active, filled
+from tests.support.core.log.bench import DIRECTORY, Bench, batch
+from tests.support.core.log.filled import CONFIG, active, filled
 
 
 def wide() -> Bench:

@@ -17,8 +17,8 @@ from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError, RemoteProtocolError
 from kcluster.wire.records.batches import HEADER, LENGTH_OVERHEAD, read_records
 from kcluster.wire.records.walk import Walk
-from tests.core.log.bench import DIRECTORY, TP, WALL_MS, Bench, batch
 from tests.fuzz.seeds import far_in_the_future
+from tests.support.core.log.bench import DIRECTORY, TP, WALL_MS, Bench, batch
 
 CONFIG = LogConfig(segment_bytes=500, index_interval_bytes=0, retention_ms=-1)
 EPOCH_AT = 12

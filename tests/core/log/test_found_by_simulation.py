@@ -5,7 +5,7 @@ from random import Random
 from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import Restart
 from kcluster.wire.records.batches import batches
-from tests.core.log.bench import Bench, batch
+from tests.support.core.log.bench import Bench, batch
 
 
 def test_a_read_that_stops_within_a_segment_does_not_continue_in_the_next() -> None:

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from kcluster.core.log.index import OffsetIndex, TimeIndex
-from tests.core.log.examples import EXAMPLES
+from tests.support.core.log.examples import EXAMPLES
 
 STEPS = st.one_of(st.integers(1, 3), st.integers(1, 1 << 20))
 SOUGHT = st.integers(0, (1 << 32) - 1)

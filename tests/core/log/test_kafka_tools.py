@@ -15,9 +15,9 @@ from kcluster.core.log.partition_log import Restart
 from kcluster.core.log.producers import Producers
 from kcluster.wire.records.batches import Record, batches, build_batch
 from kcluster.wire.records.compression import Compression
-from tests.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
-from tests.core.log.compacting import Writer, compact, compacted_config, records_in
-from tests.core.log.transacting import end, transactional
+from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
+from tests.support.core.log.compacting import Writer, compact, compacted_config, records_in
+from tests.support.core.log.transacting import end, transactional
 
 COMPLAINTS = (
     "Mismatches",

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from kcluster.core.log.leader_epochs import UNDEFINED, LeaderEpochs
-from tests.core.log.examples import EXAMPLES
+from tests.support.core.log.examples import EXAMPLES
 
 
 class EpochMachine(RuleBasedStateMachine):

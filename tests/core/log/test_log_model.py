@@ -17,8 +17,8 @@ from kcluster.core.log.partition_log import Restart
 from kcluster.core.log.producer_replay import rebuild_producers
 from kcluster.core.turn import Append
 from kcluster.wire.records.batches import HEADER, batches, patch, read_records
-from tests.core.log.bench import WALL_MS, Bench, batch
-from tests.core.log.examples import EXAMPLES
+from tests.support.core.log.bench import WALL_MS, Bench, batch
+from tests.support.core.log.examples import EXAMPLES
 
 
 @dataclass(frozen=True)

@@ -15,8 +15,8 @@ from kcluster.core.log.partition_log import Restart
 from kcluster.core.turn import Append, Sync, Synced
 from kcluster.sim.disk import Syncing
 from kcluster.wire.records.batches import batches
-from tests.core.log.bench import Bench, batch
-from tests.seeds import quick_first
+from tests.support.core.log.bench import Bench, batch
+from tests.support.seeds import quick_first
 
 LIVES = 750
 GROUPS = 6

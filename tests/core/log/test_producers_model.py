@@ -16,8 +16,8 @@ from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import Restart
 from kcluster.core.log.producers import BATCHES_KEPT
 from kcluster.errors import ApiError, ErrorCode
-from tests.core.log.bench import Bench, batch
-from tests.core.log.examples import EXAMPLES
+from tests.support.core.log.bench import Bench, batch
+from tests.support.core.log.examples import EXAMPLES
 
 WRAP = 1 << 31
 LAST = WRAP - 1

@@ -12,8 +12,8 @@ from kcluster.core.log.segment import LOG, file_name
 from kcluster.core.turn import Replace, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.sim.disk import SimFile
-from tests.core.log.bench import DIRECTORY, TP, WALL_MS, Bench, batch
-from tests.core.log.filled import CONFIG, active, filled
+from tests.support.core.log.bench import DIRECTORY, TP, WALL_MS, Bench, batch
+from tests.support.core.log.filled import CONFIG, active, filled
 
 
 def path(name: str) -> str:

@@ -15,8 +15,8 @@ from kcluster.core.log.producers import Producers
 from kcluster.core.log.retention import DeletionDue, delete_files
 from kcluster.core.log.segment import Segment
 from kcluster.errors import ApiError, ErrorCode
-from tests.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
-from tests.core.log.transacting import end, transactional
+from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
+from tests.support.core.log.transacting import end, transactional
 
 SIZE = len(batch(size=100))
 

@@ -12,10 +12,10 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from kcluster.core.log.partition_log import Restart
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch
-from tests.core.log.bench import WALL_MS, Bench
-from tests.core.log.compacting import compact, compacted_config
-from tests.core.log.examples import EXAMPLES
-from tests.core.log.transacting import end, read_committed
+from tests.support.core.log.bench import WALL_MS, Bench
+from tests.support.core.log.compacting import compact, compacted_config
+from tests.support.core.log.examples import EXAMPLES
+from tests.support.core.log.transacting import end, read_committed
 
 PRODUCERS = st.integers(1, 3)
 

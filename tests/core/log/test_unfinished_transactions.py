@@ -13,9 +13,9 @@ from kcluster.core.log.producers import Producers
 from kcluster.core.log.transaction_index import AbortedTransaction, TransactionIndex
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire.records.batches import Record, batches, build_batch
-from tests.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
-from tests.core.log.compacting import compact, compacted_config
-from tests.core.log.transacting import end, read_committed, transactional
+from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
+from tests.support.core.log.compacting import compact, compacted_config
+from tests.support.core.log.transacting import end, read_committed, transactional
 
 
 def commit(bench: Bench) -> None:

@@ -19,7 +19,7 @@ from kcluster.wire.records.batches import (
     read_records,
 )
 from kcluster.wire.records.compression import Compression
-from tests.core.log.bench import WALL_MS, Bench, batch
+from tests.support.core.log.bench import WALL_MS, Bench, batch
 
 FIELDS = (
     "base_offset", "length", "leader_epoch", "magic", "crc", "attributes", "last_offset_delta",

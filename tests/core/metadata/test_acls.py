@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from kcluster.core.metadata import acls as module
 from kcluster.core.metadata.acls import Acls, Authorizer, Client, Verdict
 from kcluster.wire.acl import Acl, AclFilter, Operation, Pattern, Permission, Resource
-from tests.core.metadata.acl_hosts import HOSTS
+from tests.support.core.metadata.acl_hosts import HOSTS
 
 ALICE = Client("alice", "10.0.0.1")
 READ, WRITE, DESCRIBE = Operation.READ, Operation.WRITE, Operation.DESCRIBE

@@ -18,7 +18,7 @@ from kcluster.core.turn import Replace, Truncate, Turn
 from kcluster.errors import CorruptLogError, DiskError
 from kcluster.sim.disk import SimDisk
 from kcluster.wire.records.batches import HEADER_BYTES, Record, build_batch, crc_of
-from tests.core.metadata.rig import Rig
+from tests.support.core.metadata.rig import Rig
 
 
 def config(value: int) -> r.ConfigChanged:

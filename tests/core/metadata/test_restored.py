@@ -7,7 +7,7 @@ from kcluster.core.metadata.metadata_log import DIRECTORY
 from kcluster.core.metadata.restored import restored_files
 from kcluster.core.turn import Replace
 from kcluster.sim.disk import SimDisk
-from tests.core.metadata.rig import Rig
+from tests.support.core.metadata.rig import Rig
 
 TOPIC, LATER = b"a" * 16, b"b" * 16
 

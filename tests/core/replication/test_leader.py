@@ -7,7 +7,7 @@ from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.replication.leader import LeaderState
 from kcluster.core.replication.progress import FollowerProgress
 from kcluster.wire.bus.servers import IsrOutcome
-from tests.core.log.bench import Bench
+from tests.support.core.log.bench import Bench
 
 LAG_MS = 10_000
 

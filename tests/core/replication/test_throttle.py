@@ -11,7 +11,7 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.replication.throttle import BURST_MS, Bucket, Throttles
 from kcluster.errors import ApiError
 from kcluster.wire.bus import servers as bus
-from tests.core.broker.stage import Stage, batch, produce
+from tests.support.core.broker.stage import Stage, batch, produce
 
 LEADER, FOLLOWER = "leader.replication.throttled", "follower.replication.throttled"
 

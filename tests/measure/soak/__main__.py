@@ -28,9 +28,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 from kcluster.supervisor_client.find import running_cluster
-from tests.live.clusters import LiveCluster
 from tests.measure.soak import growth, measure
 from tests.measure.soak.rounds import OPTIONS, RETAINED, Rounds
+from tests.support.live.clusters import LiveCluster
 
 NAME = "soak"
 EXIT_GROWN = 10

@@ -15,8 +15,8 @@ from kcluster.cli.reports.verdict import exit_code
 from kcluster.client import Admin, Consumer, Producer, TopicPartition
 from kcluster.tools.chaos.load.load import Load, LoadPlan
 from kcluster.wire.bus import control as c
-from tests.live.clusters import LiveCluster
-from tests.live.load_faults import await_acknowledgements
+from tests.support.live.clusters import LiveCluster
+from tests.support.live.load_faults import await_acknowledgements
 
 OPTIONS = {
     "log.retention.check.interval.ms": "1000",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.tui.page_driver import Screen
+from tests.support.tui.page_driver import Screen
 
 
 @pytest.fixture

@@ -10,8 +10,8 @@ from kcluster.tui.app import Top
 from kcluster.tui.pages.clients import Clients
 from kcluster.tui.widgets.lines import plain
 from kcluster.wire.bus.monitoring import ClientConnection
-from tests.tui import examples
-from tests.tui.picturing import text_of
+from tests.support.tui import examples
+from tests.support.tui.picturing import text_of
 
 ALICE = ClientConnection(1, "127.0.0.1", "billing", "librdkafka", "2.8.0", "alice")
 OTHER = ClientConnection(2, "127.0.0.1", "", "", "", "ANONYMOUS")

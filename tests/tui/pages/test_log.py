@@ -5,7 +5,7 @@ from __future__ import annotations
 from kcluster.tui.app import Top
 from kcluster.tui.pages.log import Log
 from kcluster.tui.widgets.lines import plain
-from tests.tui import examples
+from tests.support.tui import examples
 
 
 def test_a_log_is_wrapped_again_only_when_it_has_changed() -> None:

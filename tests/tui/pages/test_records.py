@@ -9,11 +9,11 @@ import pytest
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.fetch import FetchableTopicResponse, FetchResponse, PartitionData
 from kcluster.wire.records.batches import Record
-from tests.client_core.cluster_of_lists import old_message
-from tests.registry import served
-from tests.tui.examples import NOON_MS
-from tests.tui.page_driver import Screen
-from tests.tui.picturing import assert_golden
+from tests.support.client_core.cluster_of_lists import old_message
+from tests.support.registry import served
+from tests.support.tui.examples import NOON_MS
+from tests.support.tui.page_driver import Screen
+from tests.support.tui.picturing import assert_golden
 
 OPEN_MADE = ("T", "slash", *"made", "enter", "enter")
 SMALL, LARGE = (80, 24), (120, 40)

@@ -9,10 +9,10 @@ from unittest import mock
 import pytest
 
 from kcluster.wire.records.batches import Record
-from tests.registry import served
-from tests.tui.examples import NOON_MS
-from tests.tui.page_driver import Screen
-from tests.tui.picturing import assert_golden
+from tests.support.registry import served
+from tests.support.tui.examples import NOON_MS
+from tests.support.tui.page_driver import Screen
+from tests.support.tui.picturing import assert_golden
 
 SMALL, LARGE = (80, 24), (120, 40)
 

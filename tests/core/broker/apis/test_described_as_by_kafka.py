@@ -12,8 +12,8 @@ from kcluster.wire.messages.describe_configs import (
     DescribeConfigsResource,
     DescribeConfigsResourceResult,
 )
-from tests.config.kafka_defaults import DEFAULTS
-from tests.core.broker.apis.fake_broker import FakeBroker, ask
+from tests.support.config.kafka_defaults import DEFAULTS
+from tests.support.core.broker.apis.fake_broker import FakeBroker, ask
 
 RESOURCES = {
     "topic": (2, "orders"),

@@ -24,13 +24,7 @@ from kcluster.wire.messages.describe_topic_partitions import (
     DescribeTopicPartitionsRequest,
     TopicRequest,
 )
-from tests.core.broker.apis.fake_broker import (
-    EMPTY,
-    FakeBroker,
-    ask,
-    image,
-    led,
-)
+from tests.support.core.broker.apis.fake_broker import EMPTY, FakeBroker, ask, image, led
 
 # --- ApiVersions ----------------------------------------------------------------------------
 

@@ -16,8 +16,8 @@ from kcluster.wire.messages.create_topics import (
     CreateTopicsResponse,
 )
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
-from tests.core.broker.apis.fake_broker import ORDERS, FakeBroker, ask, image, led
-from tests.core.broker.stage import Stage
+from tests.support.core.broker.apis.fake_broker import ORDERS, FakeBroker, ask, image, led
+from tests.support.core.broker.stage import Stage
 
 
 def named(*names: str, **fields: bool) -> MetadataRequest:

@@ -17,7 +17,7 @@ from kcluster.wire.messages.describe_user_scram_credentials import (
     DescribeUserScramCredentialsRequest,
     UserName,
 )
-from tests.core.broker.apis.fake_broker import FakeBroker, ask
+from tests.support.core.broker.apis.fake_broker import FakeBroker, ask
 
 
 def test_no_user_has_credentials() -> None:

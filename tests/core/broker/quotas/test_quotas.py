@@ -22,7 +22,7 @@ from kcluster.core.metadata.quotas import (
 from kcluster.wire.bus import monitoring
 from kcluster.wire.messages import describe_client_quotas as dq
 from kcluster.wire.messages.metadata import MetadataRequest
-from tests.core.broker.stage import Member, Stage, fetch, fetched, produce, produced
+from tests.support.core.broker.stage import Member, Stage, fetch, fetched, produce, produced
 
 USER = "ANONYMOUS"
 PRECEDENCE = [

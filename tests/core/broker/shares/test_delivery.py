@@ -21,7 +21,7 @@ from kcluster.wire.messages.share_fetch import ForgottenTopic
 from kcluster.wire.records.batches import TRANSACTIONAL
 from kcluster.wire.records.markers import Marker, build_marker
 from kcluster.wire.security import Security
-from tests.core.broker.shares.stage import (
+from tests.support.core.broker.shares.stage import (
     ACCEPT,
     GAP,
     LOCK_MS,
@@ -34,7 +34,7 @@ from tests.core.broker.shares.stage import (
     error_of,
     parts_of,
 )
-from tests.core.broker.stage import batch, produce, values_of
+from tests.support.core.broker.stage import batch, produce, values_of
 
 NONE, NOT_HELD = ErrorCode.NONE, ErrorCode.INVALID_RECORD_STATE
 

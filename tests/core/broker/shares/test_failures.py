@@ -9,9 +9,9 @@ from kcluster.wire.apis import SHARE_FETCH
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.messages.share_fetch import FetchPartition, FetchTopic
-from tests.core.broker.groups_stage import OFFSETS_ID
-from tests.core.broker.request_faults import set_faults
-from tests.core.broker.shares.stage import (
+from tests.support.core.broker.groups_stage import OFFSETS_ID
+from tests.support.core.broker.request_faults import set_faults
+from tests.support.core.broker.shares.stage import (
     ACCEPT,
     ORDERS,
     RELEASE,

@@ -22,9 +22,9 @@ from kcluster.wire.messages import describe_share_group_offsets as describe
 from kcluster.wire.messages.delete_groups import DeleteGroupsRequest
 from kcluster.wire.messages.list_groups import ListGroupsRequest
 from kcluster.wire.messages.share_group_describe import ShareGroupDescribeRequest
-from tests.core.broker.groups_stage import commit, errors_of, join
-from tests.core.broker.heartbeats import beat as consumer_beat
-from tests.core.broker.shares.stage import ACCEPT, ORDERS, STATE_ID, Queue, acquired, beat
+from tests.support.core.broker.groups_stage import commit, errors_of, join
+from tests.support.core.broker.heartbeats import beat as consumer_beat
+from tests.support.core.broker.shares.stage import ACCEPT, ORDERS, STATE_ID, Queue, acquired, beat
 
 
 def partitions(answer: Any) -> list[int]:
@@ -225,7 +225,7 @@ def test_deleted_offsets_and_groups_leave_no_state() -> None:
 def test_a_broker_without_share_groups_imports_none_of_their_code() -> None:
     program = """
 import sys
-from tests.core.broker.groups_stage import Groups, commit, member
+from tests.support.core.broker.groups_stage import Groups, commit, member
 groups = Groups(2)
 member(groups)
 groups.lead(2).stage[1].hangs_up()

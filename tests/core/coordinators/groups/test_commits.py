@@ -7,7 +7,7 @@ import pytest
 from kcluster.core.coordinators.groups import commits
 from kcluster.core.coordinators.groups.shard import TOMBSTONES
 from kcluster.errors import ApiError, ErrorCode
-from tests.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.groups.playbook import (
     PLACE,
     Beat,
     Commit,

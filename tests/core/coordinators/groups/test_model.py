@@ -31,7 +31,7 @@ from kcluster.wire.records.group_records import (
     decode_value,
 )
 from kcluster.wire.records.markers import decode_marker
-from tests.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.groups.playbook import (
     DAY_MS,
     Beat,
     Commit,
@@ -51,7 +51,7 @@ from tests.core.coordinators.groups.playbook import (
     Wait,
     assignment,
 )
-from tests.seeds import quick_first
+from tests.support.seeds import quick_first
 
 INSTANCES = {"a": None, "b": None, "c": None, "d": "one", "e": "one", "f": "two"}
 """`d` and `e` are two processes with the same instance id."""

@@ -9,8 +9,8 @@ from kcluster.core.coordinators.groups.shard import EXPIRED_PER_TURN
 from kcluster.core.traces import OffsetsExpired
 from kcluster.wire.records.batches import Record
 from kcluster.wire.records.group_records import GroupMetadataKey, OffsetCommitKey, encode_key
-from tests.core.coordinators.fake_log import FakeShardLog
-from tests.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.fake_log import FakeShardLog
+from tests.support.core.coordinators.groups.playbook import (
     DAY_MS,
     PLACE,
     WALL_MS,

@@ -26,8 +26,8 @@ from kcluster.wire.records.group_records import (
     encode_key,
     encode_value,
 )
-from tests.core.coordinators.fake_log import FakeShardLog
-from tests.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.fake_log import FakeShardLog
+from tests.support.core.coordinators.groups.playbook import (
     PLACE,
     WALL_MS,
     Beat,

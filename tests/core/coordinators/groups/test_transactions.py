@@ -8,8 +8,8 @@ import pytest
 from kcluster.basics.limits import LIMITS
 from kcluster.core.coordinators.groups import shard as shards
 from kcluster.errors import ErrorCode
-from tests.core.coordinators.groups.consumer.playbook import Beaten, ConsumerStory, Heart
-from tests.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.groups.consumer.playbook import Beaten, ConsumerStory, Heart
+from tests.support.core.coordinators.groups.playbook import (
     DAY_MS,
     PLACE,
     Commit,

@@ -14,8 +14,8 @@ from kcluster.core.coordinators.transactions.transaction import Producer, State
 from kcluster.core.metadata import records as r
 from kcluster.core.traces import ProducerFenced, TransactionTimedOut
 from kcluster.errors import ErrorCode
-from tests.core.coordinators.fake_log import FakeShardLog
-from tests.core.coordinators.transactions.playbook import (
+from tests.support.core.coordinators.fake_log import FakeShardLog
+from tests.support.core.coordinators.transactions.playbook import (
     A0,
     A1,
     B0,

@@ -12,7 +12,7 @@ from kcluster.core.coordinators.transactions.shard import TransactionSettings
 from kcluster.core.coordinators.transactions.transaction import Producer, State
 from kcluster.errors import CorruptLogError, ErrorCode
 from kcluster.wire.records.transaction_records import TransactionLogValue, encode_value
-from tests.core.coordinators.transactions.playbook import (
+from tests.support.core.coordinators.transactions.playbook import (
     A0,
     A1,
     B0,

@@ -7,8 +7,8 @@ from typing import Any
 from kcluster.basics.model import TopicPartition
 from kcluster.errors import ErrorCode
 from kcluster.wire.consumer_protocol import Subscription, encode_assignment, encode_subscription
-from tests.core.coordinators.groups.consumer.playbook import Beaten, ConsumerStory, Heart
-from tests.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.groups.consumer.playbook import Beaten, ConsumerStory, Heart
+from tests.support.core.coordinators.groups.playbook import (
     Beat,
     Commit,
     Fail,

@@ -6,8 +6,13 @@ import pytest
 
 from kcluster.core.coordinators.groups.offsets import TopicAndPartition
 from kcluster.errors import ErrorCode
-from tests.core.coordinators.groups.consumer.playbook import Beaten, ConsumerStory, Heart, Topics
-from tests.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.groups.consumer.playbook import (
+    Beaten,
+    ConsumerStory,
+    Heart,
+    Topics,
+)
+from tests.support.core.coordinators.groups.playbook import (
     Commit,
     Delete,
     Fail,

@@ -18,9 +18,14 @@ from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.shard import Phase
 from kcluster.wire.consumer_protocol import Subscription, decode_assignment, encode_subscription
 from kcluster.wire.records.batches import Record
-from tests.core.coordinators.fake_log import FakeShardLog
-from tests.core.coordinators.groups.consumer.playbook import Beaten, ConsumerStory, Heart, Topics
-from tests.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.fake_log import FakeShardLog
+from tests.support.core.coordinators.groups.consumer.playbook import (
+    Beaten,
+    ConsumerStory,
+    Heart,
+    Topics,
+)
+from tests.support.core.coordinators.groups.playbook import (
     Beat,
     Fail,
     FailOver,

@@ -6,8 +6,13 @@ import pytest
 
 from kcluster.core.coordinators.groups.consumer.patterns import PATTERNS_MAX, check, resolve
 from kcluster.errors import ApiError, ErrorCode
-from tests.core.coordinators.groups.consumer.playbook import Beaten, ConsumerStory, Heart, Topics
-from tests.core.coordinators.groups.playbook import FailOver, Refused
+from tests.support.core.coordinators.groups.consumer.playbook import (
+    Beaten,
+    ConsumerStory,
+    Heart,
+    Topics,
+)
+from tests.support.core.coordinators.groups.playbook import FailOver, Refused
 
 
 def test_the_whole_name_matches() -> None:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from kcluster.errors import ErrorCode
-from tests.core.coordinators.groups.consumer.playbook import Beaten, ConsumerStory, Heart
-from tests.core.coordinators.groups.playbook import FailOver, Refused, Wait
+from tests.support.core.coordinators.groups.consumer.playbook import Beaten, ConsumerStory, Heart
+from tests.support.core.coordinators.groups.playbook import FailOver, Refused, Wait
 
 
 def static_and_dynamic() -> ConsumerStory:

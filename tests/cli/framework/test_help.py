@@ -1,0 +1,125 @@
+"""The help of every command: its lines are short enough, and its examples are valid."""
+
+from __future__ import annotations
+
+import re
+import shlex
+
+import pytest
+
+from kcluster.basics import command_hints
+from kcluster.cli import main
+from tests.support.cli.parsing import ALL, ROOT, parse
+from tests.support.pages import PAGES, blocks
+
+WIDTH_MAX = 100
+
+
+def examples(path: tuple[str, ...]) -> list[list[str]]:
+    """The example command lines in a command's help, without the word `kcluster`."""
+    made = ROOT
+    for name in path:
+        made = made.commands[name]
+    found = []
+    for line in (made.help or "").splitlines():
+        match = re.search(r"(?:^|\$\()kcluster ([^<>|]*?)(?:\)\"|[<>|]|$)", line.strip())
+        if match:
+            found.append(shlex.split(match[1], comments=True))
+    return found
+
+
+@pytest.mark.parametrize("path", ALL, ids=" ".join)
+def test_help_fits_and_has_examples_that_parse(
+    path: tuple[str, ...], capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main.run([*path, "--help"]) == 0
+    text = capsys.readouterr().out
+    assert text.startswith(f"Usage: kcluster {' '.join(path)}")
+    assert [line for line in text.splitlines() if len(line) > WIDTH_MAX] == []
+    found = examples(path)
+    assert any(tuple(words[: len(path)]) == path for words in found), "no example of its own"
+    for words in found:
+        parse(words)
+
+
+def test_every_command_line_in_the_docs_is_valid() -> None:
+    text = "\n".join(
+        block.text for page in PAGES for block in blocks(page) if block.language == "sh"
+    )
+    lines = [words for line in text.replace("\\\n", " ").splitlines() if (words := shown(line))]
+    assert len(lines) > 50
+    for words in lines:
+        parse(words)
+
+
+def shown(line: str) -> list[str]:
+    """The words after `kcluster` in a line of shell code."""
+    match = re.search(r"^(?:.*(?:\| |\$\())?kcluster ([^<>|]*?)(?:\)\".*|[<>|].*)?$", line)
+    return shlex.split(match[1], comments=True) if match else []
+
+
+def test_first_sentences_fit_into_the_list_of_commands(capsys: pytest.CaptureFixture[str]) -> None:
+    for group in ([], *([name] for name in command_hints.GROUPS)):
+        assert main.run([*group, "--help"]) == 0
+        listed = capsys.readouterr().out.partition("and exit.\n")[2].splitlines()
+        assert listed
+        assert [line for line in listed if line.endswith("...")] == []
+
+
+def test_the_help_lists_each_command_under_one_heading(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main.run(["--help"]) == 0
+    sections = capsys.readouterr().out.partition("and exit.\n\n")[2].split("\n\n")
+    listed = [[line.split()[0] for line in each.splitlines()[1:]] for each in sections]
+    assert listed[0][:3] == ["up", "top", "kill-broker"]
+    assert max(map(len, listed)) < 10
+    shown = [name for name, made in ROOT.commands.items() if not made.hidden]
+    assert sorted(name for names in listed for name in names) == sorted(shown)
+
+
+def test_the_help_of_a_group_lists_its_commands(capsys: pytest.CaptureFixture[str]) -> None:
+    for name, made in ROOT.commands.items():
+        if hasattr(made, "commands"):
+            assert main.run([name, "--help"]) == 0
+            assert made.help, name
+            text = capsys.readouterr().out
+            assert all(f"  {below} " in text for below in made.commands)
+
+
+def test_every_command_can_be_quiet() -> None:
+    for path in ALL:
+        made = ROOT
+        for name in path:
+            made = made.commands[name]
+        flags = [flag for param in made.params for flag in param.opts]
+        assert flags.count("-q") == flags.count("--quiet") == 1, path
+
+
+@pytest.mark.parametrize("path", ALL, ids=" ".join)
+def test_every_option_has_a_help_text(path: tuple[str, ...]) -> None:
+    made = ROOT
+    for name in path:
+        made = made.commands[name]
+    silent = [
+        param.name
+        for param in made.params
+        if param.param_type_name == "option" and not param.help and not param.hidden
+    ]
+    assert not silent
+
+
+def test_hints_add_a_cluster_or_an_address_only_to_commands_that_accept_it() -> None:
+    """`command_hints` has lists of all commands and of those with -c and -b. They are complete."""
+    assert set(ROOT.commands) == set(command_hints.COMMANDS)
+    groups = {path[0] for path in ALL if len(path) > 1}
+    assert groups == set(command_hints.GROUPS)
+    flags: dict[str, set[str]] = {}
+    for path in ALL:
+        made = ROOT
+        for name in path:
+            made = made.commands[name]
+        own = {flag for param in made.params for flag in param.opts}
+        flags[path[0]] = flags.get(path[0], own) & own
+    assert {name for name, own in flags.items() if "-c" not in own} == set(
+        command_hints.WITHOUT_CLUSTER
+    )
+    assert {name for name, own in flags.items() if "-b" in own} == set(command_hints.WITH_BOOTSTRAP)

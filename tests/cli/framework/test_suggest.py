@@ -1,0 +1,218 @@
+"""A command line that is not valid is answered with a corrected one that can be run."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+
+import pytest
+
+from kcluster.cli import main
+from kcluster.cli.framework import loader
+from kcluster.cli.framework.foreign_commands import (
+    DELETE,
+    DELETING,
+    EXAMPLES,
+    NEEDED,
+    SCRIPTS,
+    VERBS,
+    WORDS,
+)
+from kcluster.cli.framework.suggest import Commands, unknown_command
+from tests.support.cli.parsing import ALL, ROOT
+
+KNOWN = Commands(ROOT)
+
+
+@pytest.fixture(autouse=True)
+def _commands(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Use the same commands for all command lines, because it takes long to make them."""
+    monkeypatch.setattr(loader, "commands", lambda name="": ROOT)
+
+
+@pytest.mark.parametrize(
+    ("line", "meant"),
+    [
+        # plain words
+        ("kill", "kill-broker 2"),
+        ("kill 2 -c other", "kill-broker 2 -c other"),
+        ("kill --help", "kill-broker --help"),
+        ("start", "up"),
+        ("start 2", "start-broker 2"),
+        ("stop", "down"),
+        ("stop 2,3", "stop-broker 2,3"),
+        ("topics", "topic ls"),
+        ("create-topic orders --partitions 3", "topic create orders --partitions 3"),
+        ("describe orders", "topic describe orders"),
+        ("remove orders", "topic delete orders"),
+        ("remove 3", "remove-broker 3"),
+        ("broker kill 2", "kill-broker 2"),
+        ("kill broker 2", "kill-broker 2"),
+        ("show topic orders", "topic describe orders"),
+        ("user remove alice", "user rm alice"),
+        ("help topic", "topic --help"),
+        ("create", "up"),
+        ("reset billing", "group reset billing --to earliest --dry-run"),
+        ("kill -c other", "kill-broker -c other 2"),
+        ("topics create orders", "topic create orders"),
+        ("txn describe billing", "transaction describe billing"),
+        # What deletes data is suggested only for what was named.
+        ("destroy", "purge --help"),
+        ("destroy -c other", "purge -c other"),
+        ("reset", "group reset --help"),
+        ("reset -c other", "group reset --help"),
+        ("clean -c other", "topic cleanup -c other"),
+        ("rm -c other", "--help"),
+        ("delete cluster -c other", "purge -c other"),
+        ("delete offsets billing", "topic delete --help"),
+        ("purge-topic -c other", "purge --help"),
+        ("topic delete-records orders", "topic trim --help"),
+        ("topic delete-config orders", "topic delete --help"),
+        ("topic unset orders retention.ms", "topic config --help"),
+        ("group delete-offsets billing", "group delete --help"),
+        ("quota rm --client-id a", "quota unset --client-id a"),
+        ("kafka-acls --remove --allow-principal User:a --topic orders", "acl rm --help"),
+        ("up --refresh", "up --help"),
+        # answers to the question before a deletion
+        ("purge --yes", "purge --confirm dev"),
+        ("purge -c other -f", "purge --confirm other -c other"),
+        ("transaction abort billing -y", "transaction abort --confirm billing billing"),
+        ("topic delete orders --force", "topic delete orders --yes"),
+        ("user rm alice --yes", "user rm alice"),
+        ("decommission", "remove-broker --help"),
+        ("topic truncate orders", "topic trim --help"),
+        ("delete orders --bootstrap-server h:1", "topic delete orders --bootstrap h:1"),
+        ("topic drop orders --before noon", "topic delete --help"),
+        ("topic show orders --before noon", "topic describe orders"),
+        # misspelt
+        ("stauts -o json", "status -o json"),
+        ("killbroker 2", "kill-broker 2"),
+        ("stat", "status"),
+        ("logs-broker", "logs"),
+        ("topic lst", "topic ls"),
+        ("topic add", "topic create --help"),
+        ("topic orders", "topic describe orders"),
+        ("group billing", "group describe billing"),
+        ("transactions", "transaction ls"),
+        ("transaction billing", "transaction describe billing"),
+        ("topic create orders --partition 3", "topic create orders --partitions 3"),
+        ("topic create orders --partition=3", "topic create orders --partitions 3"),
+        ("status --wach", "status --watch"),
+        ("events --tls --user alice -c other --ca=a.pem", "events -c other"),
+        ("status --wach --nonsense", "status --help"),
+        ("-c other status", "status -c other"),
+        ("-c other kill 2", "kill-broker 2 -c other"),
+        # Kafka's scripts
+        ("kafka-topics.sh --list --bootstrap-server h:1", "topic ls --bootstrap h:1"),
+        (
+            "kafka-topics --create --topic orders --partitions 3 --replication-factor 2",
+            "topic create orders --partitions 3 --replication-factor 2",
+        ),
+        (
+            "kafka-console-consumer --topic orders --from-beginning --group g",
+            "consume orders --from start --group g",
+        ),
+        (
+            "kafka-consumer-groups --reset-offsets --group g --topic t --to-earliest",
+            "group reset g --topic t --to earliest --dry-run",
+        ),
+        (
+            "kafka-consumer-groups --reset-offsets --group g --topic t --to-earliest --execute",
+            "group reset g --topic t --to earliest",
+        ),
+        (
+            "kafka-acls --add --allow-principal User:a --operation Read --topic orders",
+            "acl add --allow-principal User:a --operation Read --topic orders",
+        ),
+        ("transaction describe --transactional-id billing", "transaction describe billing"),
+        ("consume orders --from-beginning", "consume orders --from start"),
+        ("produce orders --bootstrap-server h:1", "produce orders --bootstrap h:1"),
+        ("consume --topic orders --from-beginning", "consume orders --from start"),
+        ("consume --from-beginning --topic=orders", "consume orders --from start"),
+        ("produce -t orders hello", "produce orders hello"),
+        ("topic create --topic orders --partitions 3", "topic create orders --partitions 3"),
+        ("group describe --group billing", "group describe billing"),
+        ("topic delete --topic", "topic delete --help"),
+        # The name of a cluster, or the id of a broker, as an argument
+        ("down other", "down -c other"),
+        ("status -o json other", "status -o json -c other"),
+        ("topic ls other", "topic ls -c other"),
+        ("down 2", "stop-broker 2"),
+        ("down other -c dev", "down --help"),
+        # rpk
+        ("rpk topic create orders -p 3", "topic create orders -p 3"),
+        ("topic consume orders -n 3", "consume orders -n 3"),
+        ("container start -n 3", "up -n 3"),
+        ("security user create alice", "user add alice"),
+        ("cluster info", "status"),
+        ("topic create orders -c a=1", "topic create orders -X a=1"),
+    ],
+)
+def test_the_command_that_was_meant_is_suggested(
+    line: str, meant: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main.run(line.split()) == 2
+    told = capsys.readouterr().err.splitlines()
+    assert told[-1] == f"try: kcluster {meant}"
+    assert len(told) == 3
+    assert "--help" in meant or KNOWN.accepts(shlex.split(meant))
+
+
+def test_without_a_similar_command_the_help_is_suggested(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    assert main.run(["xyzzy"]) == 2
+    assert capsys.readouterr().err.splitlines()[-1] == "try: kcluster --help"
+
+
+def test_no_misspelling_leads_to_a_deletion() -> None:
+    for name in DELETING:
+        for typed in (name[:-1], f"{name}x", f"{name}-all"):
+            for rest in ("-c other", "2", "billing"):
+                _, *line = shlex.split(unknown_command([*typed.split(), *rest.split()]).hint)
+                assert " ".join(KNOWN.find(line).name) not in DELETING or "--help" in line
+
+
+def test_no_misspelling_leads_to_an_option_that_deletes(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main.run(["up", "--flush"]) == 2
+    assert "--fresh" not in capsys.readouterr().err
+
+
+NOT_RUN = ("up", "sim", "top", "doctor", "why", "dump-segment")
+"""Commands that need no cluster, or the name of a partition or file that exists."""
+
+
+@pytest.mark.parametrize("argument", ["", "billing", "2", "-c other"])
+def test_every_suggestion_can_be_run(
+    argument: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Without a cluster, it ends with another exit code than that for wrong usage."""
+    monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
+    scripts = {f"{name} {action}".strip() for name in SCRIPTS for action in SCRIPTS[name]}
+    verbs = {f"{verb} topic" for verb in set().union(*VERBS) - {"ls", "list"}}  # commands
+    hints = {
+        unknown_command([*line.split(), *argument.split()]).hint
+        for line in WORDS.keys() | DELETE | scripts | verbs
+    }
+    assert len(hints) > 20
+    for _, *line in map(shlex.split, hints):
+        assert line[-1] == "--help" or KNOWN.accepts(line)
+        if line[0] not in NOT_RUN:
+            assert main.run(line) != 2, line
+
+
+def test_every_suggestion_names_an_existing_command() -> None:
+    targets = {*WORDS.values(), *EXAMPLES, *NEEDED, *DELETING}
+    targets |= {target for actions in SCRIPTS.values() for target in actions.values()}
+    assert targets <= {" ".join(path) for path in ALL}
+
+
+def test_no_name_of_another_tool_is_also_a_command_of_kcluster() -> None:
+    is_used = {words: KNOWN.find(words.split()).is_group for words in WORDS}
+    assert all(is_used.values()), is_used
+
+
+def test_the_name_of_a_cluster_is_not_taken_for_a_topic(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("kcluster.supervisor_client.find.list_recorded", lambda: [("shop", Path())])
+    assert unknown_command(["rm", "shop"]).hint == "kcluster --help"
+    assert unknown_command(["rm", "orders"]).hint == "kcluster topic delete orders"

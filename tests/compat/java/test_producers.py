@@ -1,0 +1,72 @@
+"""The Python producer of kcluster and Java's, with the same trouble on the same cluster."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+
+import pytest
+
+from kcluster.cluster import Cluster
+from tests.compat.java import tools
+
+pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
+
+RECORDS = 2_000
+
+Write = Callable[[Cluster, str], None]
+"""Writes RECORDS records of 100 bytes without a key to a topic."""
+
+
+def by_java(cluster: Cluster, topic: str) -> None:
+    shape = ["--topic", topic, "--num-records", str(RECORDS), "--record-size", "100"]
+    config = ["acks=all", f"bootstrap.servers={cluster.bootstrap}"]
+    out = tools.run(
+        "ProducerPerformance", *shape, "--throughput", "-1", "--command-property", *config
+    )
+    assert f"{RECORDS} records sent" in out
+
+
+def by_python(cluster: Cluster, topic: str) -> None:
+    with cluster.producer(batch_bytes=16_384) as producer:
+        for _ in range(RECORDS):
+            producer.send(topic, b"x" * 100)
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with Cluster(brokers=3) as cluster:
+        yield cluster
+
+
+@pytest.fixture(params=[by_java, by_python])
+def write(request: pytest.FixtureRequest) -> Write:
+    wanted: Write = request.param
+    return wanted
+
+
+def counts(cluster: Cluster, topic: str) -> Counter[int]:
+    """The number of records in each partition."""
+    with cluster.consumer(topic) as consumer:
+        return Counter(record.partition for record in consumer.read_to_end())
+
+
+def test_batches_that_are_too_large_are_split(
+    cluster: Cluster, write: Write, request: pytest.FixtureRequest
+) -> None:
+    topic = f"small-{write.__name__}"
+    cluster.topic(topic, partitions=1, config={"max.message.bytes": "2000"})
+    write(cluster, topic)
+    assert counts(cluster, topic) == {0: RECORDS}
+
+
+def test_a_partition_without_a_leader_gets_no_records(cluster: Cluster, write: Write) -> None:
+    topic = f"lone-{write.__name__}"
+    cluster.topic(topic, partitions=3, replicas=1)
+    dead = cluster.kill(leader_of=f"{topic}-1")
+    write(cluster, topic)
+    cluster.start(dead)
+    cluster.wait_for_leader(f"{topic}-1")
+    found = counts(cluster, topic)
+    assert found.total() == RECORDS
+    assert found[1] == 0 and min(found[0], found[2]) > 0

@@ -1,0 +1,205 @@
+"""Imitates macOS on Linux, in the current process and in the processes that kcluster starts.
+
+    functions   those that only Linux has are removed from Python's modules
+    /proc       kcluster and its tests do not find it; psutil does
+    files       names that differ only in case are the same
+    sysctl      tells the id of this boot
+    sockets     a loopback address and a wildcard can share a port; options of a connection that was
+                reset are refused; 127.0.0.1 is the only IPv4 loopback address; unix sockets have
+                short paths, no abstract names and no SOCK_SEQPACKET
+
+Not imitated: kqueue, the flush of a drive by F_FULLFSYNC, the dangers of a fork, the limits of
+buffers and backlogs, psutil without root, and `sys.platform`, which other packages use as well.
+
+Sources: apple-oss-distributions/xnu, bsd/netinet/in_pcb.c (ports), bsd/kern/uipc_socket.c (options)
+and bsd/sys/un.h (paths); mkapfs(8) (case).
+"""
+
+from __future__ import annotations
+
+import builtins
+import errno
+import io
+import os
+import select
+import selectors
+import signal
+import socket
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+LINUX_ONLY = {
+    os: (
+        "EFD_CLOEXEC EFD_NONBLOCK O_DIRECT O_PATH O_TMPFILE SCHED_BATCH copy_file_range eventfd "
+        "eventfd_read eventfd_write fdatasync getrandom memfd_create pidfd_open posix_fadvise "
+        "posix_fallocate sched_getaffinity sched_setaffinity sched_setscheduler setns splice "
+        "unshare"
+    ),
+    select: " ".join(name for name in dir(select) if name.lower().startswith("epoll")),
+    signal: "pidfd_send_signal sigtimedwait sigwaitinfo",
+    socket: "MSG_MORE SOCK_CLOEXEC SOCK_NONBLOCK SO_PEERCRED TCP_CORK TCP_QUICKACK",
+}
+"""Names of Python's modules that are missing on macOS. kcluster uses some of them."""
+
+SOCKET_PATH_MAX = 103
+TCP_CLOSE = 7
+"""`TCP_INFO` begins with this state when a connection has been reset."""
+TCP_LISTEN = "0A"
+
+_open, _lstat, _listdir = os.open, os.lstat, os.listdir
+_bind, _setsockopt = socket.socket.bind, socket.socket.setsockopt
+
+
+def imitate() -> None:
+    """Change this process. Call it before other modules are imported, which look for functions."""
+    # Python's own event loops keep epoll, in place of kqueue.
+    vars(selectors)["select"] = SimpleNamespace(**vars(select))
+    for module, names in LINUX_ONLY.items():
+        for name in names.split():
+            if hasattr(module, name):
+                delattr(module, name)
+    _imitate_files()
+    socket.socket.bind = _bind_as_macos  # type: ignore[method-assign, assignment]
+    socket.socket.setsockopt = _setsockopt_as_macos  # type: ignore[method-assign, assignment]
+
+    from kcluster.basics import interpreter
+    from kcluster.world import platform
+
+    platform.IS_LINUX = False
+    platform.SYSCTL = str(Path(__file__).with_name("sysctl"))
+    command = interpreter.command
+    interpreter.command = lambda module, *words: command(
+        "tests.compat.portable.run", module, *words
+    )
+
+
+# --- files --------------------------------------------------------------------------------------
+
+
+def _imitate_files() -> None:
+    for name in (
+        "access", "chmod", "listdir", "lstat", "mkdir", "open", "readlink", "rmdir", "scandir",
+        "stat", "statvfs", "truncate", "unlink", "utime",
+    ):  # fmt: skip
+        setattr(os, name, _with_actual_path(getattr(os, name)))
+    os.remove = os.unlink
+    for name in ("link", "rename", "replace"):
+        setattr(os, name, _with_actual_paths(getattr(os, name)))
+    builtins.open = io.open = _with_actual_path(io.open)
+
+
+def _with_actual_path(call: Callable[..., Any]) -> Callable[..., Any]:
+    def wrapped(path: Any = ".", *arguments: Any, **options: Any) -> Any:
+        if options.get("dir_fd") is None:
+            path = actual(path)
+        return call(path, *arguments, **options)
+
+    return wrapped
+
+
+def _with_actual_paths(call: Callable[..., Any]) -> Callable[..., Any]:
+    def wrapped(source: Any, target: Any, **options: Any) -> Any:
+        source, existing = actual(source), actual(target)
+        # A file can be renamed to its own name in another case.
+        return call(source, target if existing == source else existing, **options)
+
+    return wrapped
+
+
+def actual(path: Any) -> Any:
+    """The path of an existing file as the disk has it, whatever the case of `path`. Directories
+    above a missing file are found in the same way."""
+    if not isinstance(path, str | os.PathLike):
+        return path
+    text = os.fspath(path)
+    if not isinstance(text, str):
+        return path
+    if f"{text}/".startswith("/proc/") and not _is_for_others():
+        raise FileNotFoundError(errno.ENOENT, "macOS has no /proc", text)
+    try:
+        _lstat(text)
+    except FileNotFoundError:
+        above, _, name = text.rstrip("/").rpartition("/")
+        if text.startswith("/") and not above:
+            return path
+        above = actual(above) if above else "."
+        try:
+            names = _listdir(above)
+        except OSError:
+            return path
+        found = next((other for other in names if other.lower() == name.lower()), name)
+        return f"{above}/{found}"
+    except (OSError, ValueError):
+        pass
+    return path
+
+
+def _is_for_others() -> bool:
+    """Whether neither kcluster nor its tests have made this call, or only by means of psutil."""
+    frame = sys._getframe(1)
+    while frame is not None:
+        name = str(frame.f_globals.get("__name__"))
+        if name.startswith(("kcluster.", "tests.", "psutil")) and name != __name__:
+            return name.startswith("psutil")
+        frame = frame.f_back  # type: ignore[assignment]
+    return True
+
+
+# --- sockets ------------------------------------------------------------------------------------
+
+
+def _bind_as_macos(self: socket.socket, address: Any) -> None:
+    if self.family == socket.AF_UNIX:
+        if self.type == socket.SOCK_SEQPACKET:
+            raise OSError(errno.EPROTONOSUPPORT, "macOS has no SOCK_SEQPACKET")
+        if not address or address[0] in ("\0", 0):
+            raise OSError(errno.ENOENT, "macOS has no abstract names of sockets")
+        if len(os.fsencode(address)) > SOCKET_PATH_MAX:
+            raise OSError("AF_UNIX path too long")
+    elif self.family in (socket.AF_INET, socket.AF_INET6) and self.type == socket.SOCK_STREAM:
+        host, port = address[:2]
+        if host.startswith("127.") and host != "127.0.0.1":
+            raise OSError(errno.EADDRNOTAVAIL, "macOS has no such address")
+        if port and self.getsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR):
+            if _is_shared(self.family, host, port) and _listens(self.family, host, port):
+                raise OSError(errno.EADDRINUSE, os.strerror(errno.EADDRINUSE))
+            # With this option, Linux allows what macOS allows with SO_REUSEADDR.
+            _setsockopt(self, socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+    _bind(self, address)
+
+
+def _is_shared(family: int, host: str, port: int) -> bool:
+    """Whether another socket listens on this port, with this address or another one."""
+    with socket.socket(family) as probe:
+        _setsockopt(probe, socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if family == socket.AF_INET6:
+            _setsockopt(probe, socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        try:
+            _bind(probe, (host, port))
+        except OSError as error:
+            return error.errno == errno.EADDRINUSE
+    return False
+
+
+def _listens(family: int, host: str, port: int) -> bool:
+    """Whether another socket listens with exactly this address."""
+    [first, *_] = socket.getaddrinfo(host or None, 0, family, flags=socket.AI_PASSIVE)
+    packed = socket.inet_pton(family, str(first[4][0]))
+    # /proc has an address as words of 32 bits in the byte order of the machine.
+    words = (packed[at : at + 4] for at in range(0, len(packed), 4))
+    wanted = "".join(f"{int.from_bytes(word, sys.byteorder):08X}" for word in words)
+    table = Path("/proc/self/net", "tcp6" if family == socket.AF_INET6 else "tcp")
+    with io.FileIO(_open(table, os.O_RDONLY)) as file:
+        lines = file.readall().decode().splitlines()[1:]
+    return any(line.split()[1:4:2] == [f"{wanted}:{port:04X}", TCP_LISTEN] for line in lines)
+
+
+def _setsockopt_as_macos(self: socket.socket, level: int, *option: Any) -> None:
+    if self.family in (socket.AF_INET, socket.AF_INET6) and level == socket.IPPROTO_TCP:
+        state = self.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0]
+        if state == TCP_CLOSE and self.getsockname()[1]:
+            raise OSError(errno.EINVAL, os.strerror(errno.EINVAL))
+    _setsockopt(self, level, *option)

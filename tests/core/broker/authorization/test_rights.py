@@ -1,0 +1,591 @@
+"""What a client may not do is refused, with Kafka's errors, and what it may not see is hidden."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Iterable
+from random import Random
+from typing import Any
+
+import pytest
+
+from kcluster.basics.model import ZERO_TOPIC_ID, TopicId
+from kcluster.core.broker.authorization.needs import NEEDS
+from kcluster.core.broker.fast_path import repeated_fetch, repeated_produce
+from kcluster.core.metadata import records as r
+from kcluster.core.metadata.acls import Acls, Authorizer, Client
+from kcluster.core.traces import Denied
+from kcluster.errors import ErrorCode
+from kcluster.wire.acl import (
+    CLUSTER_NAME,
+    OPERATIONS,
+    Acl,
+    Operation,
+    Pattern,
+    Permission,
+    Resource,
+)
+from kcluster.wire.apis import APIS, Api
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus.request_fault import RequestFault
+from kcluster.wire.codec.message import Message, decode, encode
+from kcluster.wire.messages import metadata as md
+from kcluster.wire.messages.add_partitions_to_txn import (
+    AddPartitionsToTxnRequest,
+    AddPartitionsToTxnTopic,
+)
+from kcluster.wire.messages.consumer_group_describe import ConsumerGroupDescribeRequest
+from kcluster.wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
+from kcluster.wire.messages.create_topics import CreatableTopic, CreateTopicsRequest
+from kcluster.wire.messages.delete_topics import DeleteTopicsRequest, DeleteTopicState
+from kcluster.wire.messages.describe_cluster import DescribeClusterRequest
+from kcluster.wire.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResource
+from kcluster.wire.messages.describe_topic_partitions import DescribeTopicPartitionsRequest
+from kcluster.wire.messages.fetch import FetchRequest, FetchResponse
+from kcluster.wire.messages.init_producer_id import InitProducerIdRequest
+from kcluster.wire.messages.produce import ProduceRequest
+from kcluster.wire.records.batches import TRANSACTIONAL
+from kcluster.wire.security import Security
+from tests.support.core.broker.groups_stage import Groups
+from tests.support.core.broker.request_faults import set_faults
+from tests.support.core.broker.stage import (
+    TOPIC_ID,
+    Member,
+    Stage,
+    batch,
+    fetch,
+    fetched,
+    produce,
+    produced,
+)
+from tests.support.wire.error_examples import errors, example
+
+READ, WRITE, CREATE, DESCRIBE = (
+    Operation.READ, Operation.WRITE, Operation.CREATE, Operation.DESCRIBE,
+)  # fmt: skip
+TOPIC, GROUP, CLUSTER = Resource.TOPIC, Resource.GROUP, Resource.CLUSTER
+OF_TOPIC = ErrorCode.TOPIC_AUTHORIZATION_FAILED
+OF_GROUP = ErrorCode.GROUP_AUTHORIZATION_FAILED
+OF_CLUSTER = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
+OF_TRANSACTION = ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+REFUSALS = {OF_TOPIC, OF_GROUP, OF_CLUSTER, OF_TRANSACTION}
+RETURNS_ID = bytes(range(32, 48))
+
+
+def acl(
+    operation: Operation,
+    name: str = "orders",
+    resource: Resource = TOPIC,
+    permission: Permission = Permission.ALLOW,
+) -> Acl:
+    return Acl(resource, Pattern.LITERAL, name, "User:ANONYMOUS", "*", operation, permission)
+
+
+def allow(stage: Stage, *rules: Acl) -> None:
+    stage.dictate(*map(r.AclCreated, rules))
+
+
+@pytest.fixture
+def stage() -> Stage:
+    """One broker with the topics `orders` and `returns`. Nobody has any right."""
+    stage = Stage(1, Security(has_acls=True))
+    stage.create([1])
+    stage.dictate(
+        r.TopicCreated("returns", RETURNS_ID), r.PartitionChanged(RETURNS_ID, 0, [1], [1], 1, 0, 0)
+    )
+    return stage
+
+
+@pytest.fixture
+def broker(stage: Stage) -> Member:
+    return stage[1]
+
+
+def two_topics(request: Any, field: str) -> Any:
+    """The request, also about `returns`."""
+    topics = getattr(request, field)
+    more = copy.copy(topics[0])
+    more.topic_id = RETURNS_ID
+    setattr(more, "name" if hasattr(more, "name") else "topic", "returns")
+    topics.insert(0, more)
+    return request
+
+
+# --- all APIs -----------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("api", APIS.values(), ids=lambda api: api.name)
+def test_without_rights_every_version_is_refused(stage: Stage, broker: Member, api: Api) -> None:
+    if not NEEDS[api.name].asked:
+        pytest.skip("it needs no right")
+    for version in range(api.versions.low, api.versions.high + 1):
+        request = decode(api.request, encode(example(api.request), version), version)
+        if isinstance(request, ProduceRequest):
+            request.acks = 1
+        if api.name in ("ShareFetch", "ShareAcknowledge"):
+            request.group_id = "g"  # without one, the request is invalid
+        broker.asks(request, version)
+        codes = set(errors(broker.answer())) - {0, ErrorCode.OPERATION_NOT_ATTEMPTED}
+        is_silent = api.name == "DescribeLogDirs" and version < 3
+        assert is_silent or codes
+        assert codes <= REFUSALS
+    # CVE-2026-112375: configs were validated before the right to change them was checked.
+    assert not broker.heard(bus.Forward)
+
+
+def test_a_restarted_broker_has_all_acls_before_it_serves_clients(stage: Stage) -> None:
+    # KAFKA-14214: a request met an allow before the deny beside it was loaded.
+    allow(stage, acl(WRITE), acl(WRITE, permission=Permission.DENY))
+    broker = stage.restart(1)
+    broker.asks(produce(b"a"), 9)
+    assert produced(broker.answer()).error_code == OF_TOPIC
+
+
+@pytest.mark.parametrize("api", APIS.values(), ids=lambda api: api.name)
+def test_a_super_user_and_the_owner_are_not_refused(stage: Stage, broker: Member, api: Api) -> None:
+    rights = broker.core.context.authorization
+    assert rights is not None
+    allow(stage, *(acl(Operation.ALL, "*", kind, Permission.DENY) for kind in OPERATIONS))
+    version = api.versions.high
+    request = decode(api.request, encode(example(api.request), version), version)
+    broker.core.connections.of(1).user = "admin"
+    broker.asks(request, version)
+    for answer in broker.answers():
+        assert REFUSALS.isdisjoint(errors(answer))
+
+
+def test_a_refusal_is_reported_with_its_cause(stage: Stage, broker: Member) -> None:
+    broker.asks(fetch(0), 12)
+    deny = acl(WRITE, permission=Permission.DENY)
+    allow(stage, deny)
+    broker.asks(produce(b"a"), 9)
+    broker.asks(produce(b"a"), 9)
+    rule = "(principal=User:ANONYMOUS, host=*, operation=WRITE, permissionType=DENY)"
+    assert broker.traced(Denied) == [
+        Denied("orders", "ANONYMOUS", "READ", "TOPIC", "orders", "no ACL allows it"),
+        Denied("orders", "ANONYMOUS", "WRITE", "TOPIC", "orders", f"denied by the ACL {rule}"),
+    ]
+
+
+# --- produce and fetch --------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("version", [9, 13])
+def test_a_topic_without_the_right_is_refused_and_the_others_are_written(
+    stage: Stage, broker: Member, version: int
+) -> None:
+    allow(stage, acl(WRITE))
+    request = produce(b"a")
+    request.topic_data[0].topic_id = TOPIC_ID
+    broker.asks(two_topics(request, "topic_data"), version)
+    answer = broker.answer()
+    codes = [topic.partition_responses[0].error_code for topic in answer.responses]
+    assert codes == [OF_TOPIC, 0]
+    assert broker.records() == [b"a"]
+
+
+@pytest.mark.parametrize("rules", [[], [acl(WRITE)]])
+def test_a_producer_that_expects_no_answer_loses_its_connection(
+    stage: Stage, broker: Member, rules: list[Acl]
+) -> None:
+    allow(stage, *rules)
+    broker.asks(two_topics(produce(b"a", acks=0), "topic_data"), 9)
+    assert (broker.answers(), broker.closed) == ([], [1])
+    assert broker.records() == [b"a"] * len(rules)
+
+
+@pytest.mark.parametrize("version", [12, 13])
+def test_a_topic_without_the_right_is_refused_and_the_others_are_read(
+    stage: Stage, broker: Member, version: int
+) -> None:
+    allow(stage, acl(WRITE), acl(READ))
+    broker.asks(produce(b"a"), 9)
+    broker.answers()
+    broker.asks(two_topics(fetch(0), "topics"), version)
+    refused, read = (topic.partitions[0] for topic in broker.answer().responses)
+    assert (refused.error_code, bytes(refused.records)) == (OF_TOPIC, b"")
+    assert (read.error_code, len(read.records) > 0) == (0, True)
+
+
+def test_a_right_that_is_taken_away_ends_for_repeated_requests_too(
+    stage: Stage, broker: Member, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    served: list[bool] = []
+    for module in (repeated_produce, repeated_fetch):
+
+        def counted(*arguments: Any, serve: Any = module.serve) -> bool:
+            served.append(serve(*arguments))
+            return served[-1]
+
+        monkeypatch.setattr(module, "serve", counted)
+    allow(stage, acl(WRITE), acl(READ))
+    for request, of in ((produce(b"a"), produced), (fetch(0), fetched)):
+        version = 9 if isinstance(request, ProduceRequest) else 12
+        served.clear()
+        for _ in range(3):
+            broker.asks(copy.deepcopy(request), version)
+            assert of(broker.answer()).error_code == 0
+        assert served[-1]
+        denied = acl(Operation.ALL, permission=Permission.DENY)
+        allow(stage, denied)
+        for _ in range(2):
+            broker.asks(copy.deepcopy(request), version)
+            assert of(broker.answer()).error_code == OF_TOPIC
+        stage.dictate(r.AclDeleted(denied))
+
+
+def test_every_answer_follows_the_acls_of_its_moment(stage: Stage, broker: Member) -> None:
+    """Users repeat their requests while ACLs come and go. Both remembered decisions and the short
+    way for repeated requests have to give what a new decision gives."""
+    random = Random(5)
+    users = {1: "alice", 2: "bob", 3: "alice"}
+    for connection, user in users.items():
+        broker.core.connections.of(connection).user = user
+    present: set[Acl] = set()
+    refused = 0
+    for _ in range(400):
+        if len(present) > random.randrange(8):
+            rule = random.choice(sorted(present))
+            present.remove(rule)
+            stage.dictate(r.AclDeleted(rule))
+        elif random.random() < 0.5:
+            name = random.choice(["orders", "ord", "*", "returns"])
+            rule = Acl(
+                TOPIC,
+                random.choice([Pattern.LITERAL, Pattern.PREFIXED]),
+                name,
+                f"User:{random.choice(['alice', 'bob', '*'])}",
+                "*",
+                random.choice([READ, WRITE, Operation.ALL]),
+                random.choice([*[Permission.ALLOW] * 4, Permission.DENY]),
+            )
+            present.add(rule)
+            stage.dictate(r.AclCreated(rule))
+        connection, writes = random.choice([*users]), random.random() < 0.5
+        if writes:
+            broker.asks(produce(b"a"), 9, connection)
+            code = produced(broker.answer()).error_code
+        else:
+            broker.asks(fetch(0, max_wait_ms=0), 12, connection)
+            code = fetched(broker.answer()).error_code
+        acls = Acls()
+        for rule in present:
+            acls.add(rule)
+        client = Client(users[connection], "")
+        verdict = Authorizer("", False).decide(
+            acls, client, WRITE if writes else READ, TOPIC, "orders"
+        )
+        assert code == (0 if verdict.is_allowed else OF_TOPIC)
+        refused += not verdict.is_allowed
+    assert 50 < refused < 350
+
+
+def test_a_fetch_that_waits_gets_no_records_after_its_right_has_ended(
+    stage: Stage, broker: Member
+) -> None:
+    allow(stage, acl(READ), acl(WRITE))
+    broker.asks(fetch(0, max_wait_ms=1000), 12)
+    allow(stage, acl(READ, permission=Permission.DENY))
+    broker.asks(produce(b"a"), 9, connection=2)
+    [read] = [each for each in broker.answers() if isinstance(each, FetchResponse)]
+    assert (fetched(read).error_code, bytes(fetched(read).records)) == (OF_TOPIC, b"")
+
+
+@pytest.mark.parametrize("after", [False, True])
+def test_a_fault_on_demand_leaves_the_refusals_in_the_answer(
+    stage: Stage, broker: Member, after: bool
+) -> None:
+    allow(stage, acl(WRITE))
+    fault = RequestFault(api=ProduceRequest.KEY, error=ErrorCode.CORRUPT_MESSAGE, after=after)
+    set_faults(broker, fault)
+    broker.asks(two_topics(produce(b"a"), "topic_data"), 9)
+    codes = [topic.partition_responses[0].error_code for topic in broker.answer().responses]
+    assert codes == [OF_TOPIC, ErrorCode.CORRUPT_MESSAGE]
+
+
+def test_a_partly_refused_request_is_not_remembered_as_one_to_repeat(
+    stage: Stage, broker: Member
+) -> None:
+    allow(stage, acl(WRITE), acl(READ))
+    broker.asks(two_topics(produce(b"a"), "topic_data"), 9)
+    broker.asks(two_topics(fetch(0), "topics"), 12)
+    connection = broker.core.connections.of(1)
+    assert not connection.produce_templates
+    assert not connection.fetch_templates
+
+
+def test_a_transactional_batch_needs_the_right_for_its_transactional_id(
+    stage: Stage, broker: Member
+) -> None:
+    # CVE-2018-17196: the request did not say that its batch was transactional.
+    allow(stage, acl(WRITE))
+    data = batch(b"a", attributes=TRANSACTIONAL, producer_id=1, producer_epoch=0, base_sequence=0)
+    request = produce(data=data)
+    broker.asks(request, 9)
+    assert produced(broker.answer()).error_code == OF_TRANSACTION
+    request.transactional_id = "t"
+    broker.asks(request, 9)
+    assert produced(broker.answer()).error_code == OF_TRANSACTION
+    assert broker.records() == []
+
+
+# --- hidden topics ------------------------------------------------------------------------
+
+
+def described(broker: Member, request: Message, version: int) -> list[tuple[Any, ...]]:
+    broker.asks(request, version)
+    return [(topic.error_code, topic.name, topic.topic_id) for topic in broker.answer().topics]
+
+
+def asked(*names: str) -> md.MetadataRequest:
+    return md.MetadataRequest(topics=[md.MetadataRequestTopic(name=name) for name in names])
+
+
+@pytest.mark.parametrize("version", [1, 13])
+def test_a_topic_that_exists_looks_like_one_that_does_not(
+    stage: Stage, broker: Member, version: int
+) -> None:
+    found = described(broker, asked("orders", "missing"), version)
+    assert found == [(OF_TOPIC, name, ZERO_TOPIC_ID) for name in ("orders", "missing")]
+    assert described(broker, md.MetadataRequest(topics=None), version) == []
+
+
+def test_metadata_answers_in_the_order_of_the_request(stage: Stage, broker: Member) -> None:
+    allow(stage, acl(DESCRIBE), acl(DESCRIBE, "zzz"))
+    request = asked("returns", "orders", "zzz", "missing")
+    request.allow_auto_topic_creation = False
+    assert described(broker, request, 13) == [
+        (OF_TOPIC, "returns", ZERO_TOPIC_ID),
+        (0, "orders", TOPIC_ID),
+        (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "zzz", ZERO_TOPIC_ID),
+        (OF_TOPIC, "missing", ZERO_TOPIC_ID),
+    ]
+
+
+def test_version_0_of_metadata_does_not_list_all_topics_when_those_named_are_hidden(
+    stage: Stage, broker: Member
+) -> None:
+    allow(stage, acl(DESCRIBE))
+    assert described(broker, asked("returns"), 0) == [(OF_TOPIC, "returns", ZERO_TOPIC_ID)]
+    assert described(broker, asked(), 0) == [(0, "orders", ZERO_TOPIC_ID)]
+
+
+def test_a_hidden_topic_is_not_named_when_its_id_is_known(stage: Stage, broker: Member) -> None:
+    unknown = bytes(range(48, 64))
+    ids = [md.MetadataRequestTopic(name=None, topic_id=id) for id in (TOPIC_ID, unknown)]
+    assert described(broker, md.MetadataRequest(topics=ids), 13) == [
+        (OF_TOPIC, None, TOPIC_ID),
+        (ErrorCode.UNKNOWN_TOPIC_ID, None, unknown),
+    ]
+    # Earlier versions have no topics without a name. A client may ask for one anyway.
+    assert described(broker, md.MetadataRequest(topics=ids[:1]), 11) == [(OF_TOPIC, "", TOPIC_ID)]
+
+
+def test_pages_of_topics_show_no_hidden_one(stage: Stage, broker: Member) -> None:
+    request = DescribeTopicPartitionsRequest(topics=[], response_partition_limit=1)
+    broker.asks(request, 0)
+    assert broker.answer().topics == []
+    allow(stage, acl(DESCRIBE))
+    broker.asks(request, 0)
+    answer = broker.answer()
+    assert [topic.name for topic in answer.topics] == ["orders"]
+    assert answer.next_cursor is None
+
+
+def test_a_topic_is_created_automatically_only_with_the_right_to(
+    stage: Stage, broker: Member
+) -> None:
+    allow(stage, acl(WRITE, "new"))
+    assert described(broker, asked("new"), 12) == [(OF_TOPIC, "new", ZERO_TOPIC_ID)]
+    assert not broker.heard(bus.Forward)
+    allow(stage, acl(CREATE, CLUSTER_NAME, CLUSTER))
+    broker.asks(asked("new"), 12)
+    assert broker.heard(bus.Forward)
+
+
+# --- the controller's APIs ----------------------------------------------------------------
+
+
+def forwarded(stage: Stage, broker: Member, request: Message, version: int) -> Any:
+    """The request that the controller gets."""
+    stage.payloads.clear()
+    broker.asks(request, version)
+    [message] = broker.heard(bus.Forward)
+    assert message.api_key == request.KEY
+    [payload] = [payload for payload in stage.payloads if payload]
+    return decode(APIS[request.KEY].request, payload[0], version)
+
+
+def test_the_controller_gets_only_what_is_allowed(stage: Stage, broker: Member) -> None:
+    allow(stage, acl(CREATE, "a"))
+    topics = [CreatableTopic(name=name, num_partitions=1) for name in "ba"]
+    request = forwarded(stage, broker, CreateTopicsRequest(topics=topics), 7)
+    assert [topic.name for topic in request.topics] == ["a"]
+
+
+@pytest.mark.parametrize("version", [5, 6])
+def test_topics_are_deleted_only_with_the_right_to(
+    stage: Stage, broker: Member, version: int
+) -> None:
+    allow(stage, acl(Operation.DELETE))
+    names = ["returns", "orders"]
+    states = [DeleteTopicState(name=name) for name in names]
+    request = DeleteTopicsRequest(topics=states, topic_names=names)
+    got = forwarded(stage, broker, request, version)
+    assert (got.topic_names or [topic.name for topic in got.topics]) == ["orders"]
+
+
+@pytest.mark.parametrize("version", [5, 6])
+def test_a_missing_topic_is_called_missing_if_the_client_may_describe_it(
+    stage: Stage, broker: Member, version: int
+) -> None:
+    """As in `ControllerApis.deleteTopics`."""
+    allow(stage, acl(DESCRIBE), acl(DESCRIBE, "missing"))
+    names = ["missing", "hidden", "orders"]
+    states = [DeleteTopicState(name=name) for name in names]
+    broker.asks(DeleteTopicsRequest(topics=states, topic_names=names), version)
+    found = [(topic.error_code, topic.error_message) for topic in broker.answer().responses]
+    missing = "This server does not host this topic-partition."
+    refused = OF_TOPIC, "Topic authorization failed."
+    assert found == [(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, missing), refused, refused]
+    assert not broker.heard(bus.Forward)
+
+
+def test_a_topic_id_is_named_only_to_clients_that_may_describe_the_topic(
+    stage: Stage, broker: Member
+) -> None:
+    """Also in the refusal to delete it, as in `ControllerApis.deleteTopics`."""
+    allow(stage, acl(DESCRIBE))
+    states = [DeleteTopicState(name=None, topic_id=TopicId(id)) for id in (TOPIC_ID, RETURNS_ID)]
+    broker.asks(DeleteTopicsRequest(topics=states), 6)
+    answers = [(topic.error_code, topic.name) for topic in broker.answer().responses]
+    assert answers == [(OF_TOPIC, "orders"), (OF_TOPIC, None)]
+
+
+def test_a_topic_that_only_the_controller_knows_is_not_deleted(
+    stage: Stage, broker: Member
+) -> None:
+    """It checks no rights, so it must not get ids whose topics this broker does not know yet."""
+    allow(stage, acl(Operation.DELETE))
+    unknown = bytes(range(48, 64))
+    states = [DeleteTopicState(name=None, topic_id=TopicId(id)) for id in (unknown, TOPIC_ID)]
+    got = forwarded(stage, broker, DeleteTopicsRequest(topics=states), 6)
+    assert [topic.topic_id for topic in got.topics] == [TOPIC_ID]
+    broker.asks(DeleteTopicsRequest(topics=states[:1]), 6, connection=2)
+    [refused] = broker.answer().responses
+    assert (refused.error_code, refused.topic_id) == (ErrorCode.UNKNOWN_TOPIC_ID, unknown)
+
+
+# --- groups and transactions --------------------------------------------------------------
+
+
+def test_a_transaction_gets_all_its_topics_or_none(stage: Stage, broker: Member) -> None:
+    allow(stage, acl(WRITE), acl(WRITE, "t", Resource.TRANSACTIONAL_ID))
+    topics = [AddPartitionsToTxnTopic(name=name, partitions=[0]) for name in ("orders", "returns")]
+    request = AddPartitionsToTxnRequest(
+        v3_and_below_transactional_id="t", v3_and_below_topics=topics
+    )
+    broker.asks(request, 3)
+    codes = {
+        topic.name: topic.results_by_partition[0].partition_error_code
+        for topic in broker.answer().results_by_topic_v3_and_below
+    }
+    assert codes == {"orders": ErrorCode.OPERATION_NOT_ATTEMPTED, "returns": OF_TOPIC}
+
+
+def test_a_consumer_needs_the_right_for_each_topic_that_it_subscribes_to(
+    stage: Stage, broker: Member
+) -> None:
+    allow(stage, acl(READ), acl(READ, "g", GROUP))
+    request = ConsumerGroupHeartbeatRequest(
+        group_id="g", member_id="m", subscribed_topic_names=["orders", "returns"]
+    )
+    broker.asks(request, 1)
+    assert broker.answer().error_code == OF_TOPIC
+
+
+def test_a_pattern_finds_only_topics_that_the_member_may_see() -> None:
+    groups = Groups(security=Security(has_acls=True))
+    stage = groups.stage
+    stage.dictate(
+        r.TopicCreated("returns", RETURNS_ID), r.PartitionChanged(RETURNS_ID, 0, [1], [1], 1, 0, 0)
+    )
+    allow(stage, acl(Operation.ALL, "g", GROUP), acl(READ))
+    request = ConsumerGroupHeartbeatRequest(
+        group_id="g", member_id="m", rebalance_timeout_ms=1000, subscribed_topic_regex=".*",
+        topic_partitions=[],
+    )  # fmt: skip
+    answer = groups.ask(request, 1)
+    assert [each.topic_id for each in answer.assignment.topic_partitions] == [TOPIC_ID]
+    allow(stage, acl(READ, "returns"))
+    later = ConsumerGroupHeartbeatRequest(group_id="g", member_id="m", member_epoch=1)
+    assigned = groups.ask(later, 1).assignment.topic_partitions
+    assert {each.topic_id for each in assigned} == {TOPIC_ID, RETURNS_ID}
+
+    # KAFKA-18813: a group showed topics that are hidden.
+    describe = ConsumerGroupDescribeRequest(group_ids=["g"])
+    assert groups.ask(describe, 1).groups[0].members
+    allow(stage, *(acl(each, "returns", permission=Permission.DENY) for each in (READ, DESCRIBE)))
+    [described] = groups.ask(describe, 1).groups
+    assert (described.error_code, described.members) == (OF_TOPIC, [])
+
+
+@pytest.mark.parametrize(
+    ("rule", "error"),
+    [
+        (None, OF_CLUSTER),
+        (acl(READ), OF_CLUSTER),
+        (acl(WRITE), 0),
+        (acl(Operation.IDEMPOTENT_WRITE, CLUSTER_NAME, CLUSTER), 0),
+    ],
+)
+def test_an_idempotent_producer_needs_one_of_two_rights(
+    stage: Stage, broker: Member, rule: Acl | None, error: int
+) -> None:
+    allow(stage, *([] if rule is None else [rule]))
+    broker.asks(InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=1), 4)
+    if error:
+        assert broker.answer().error_code == error
+    else:
+        assert broker.heard(bus.AllocateProducerIds)
+
+
+# --- what the client may do ---------------------------------------------------------------
+
+
+def bits(operations: Iterable[Operation]) -> int:
+    return sum(1 << operation for operation in operations)
+
+
+def test_responses_say_what_the_client_may_do(stage: Stage, broker: Member) -> None:
+    request = DescribeClusterRequest(include_cluster_authorized_operations=True)
+    broker.asks(request, 1)
+    assert broker.answer().cluster_authorized_operations == 0
+    allow(stage, acl(Operation.ALTER, CLUSTER_NAME, CLUSTER), acl(WRITE))
+    broker.asks(request, 1)
+    may = bits([Operation.ALTER, DESCRIBE])
+    assert broker.answer().cluster_authorized_operations == may
+    metadata = asked("orders")
+    metadata.include_topic_authorized_operations = True
+    broker.asks(metadata, 12)
+    assert broker.answer().topics[0].topic_authorized_operations == bits([WRITE, DESCRIBE])
+
+
+def test_configs_are_refused_with_the_error_of_their_resource(stage: Stage, broker: Member) -> None:
+    resources = [
+        DescribeConfigsResource(resource_type=kind, resource_name=name, configuration_keys=None)
+        for kind, name in ((32, "g"), (4, "1"), (2, "orders"), (2, "returns"))
+    ]
+    allow(stage, acl(Operation.ALTER_CONFIGS))
+    broker.asks(DescribeConfigsRequest(resources=resources), 4)
+    results = [(each.resource_name, each.error_code) for each in broker.answer().results]
+    assert results == [("g", OF_GROUP), ("1", OF_CLUSTER), ("orders", 0), ("returns", OF_TOPIC)]
+
+
+def test_a_broker_without_acls_asks_for_no_rights() -> None:
+    stage = Stage()
+    assert stage[1].core.context.authorization is None
+    allow(stage, acl(Operation.ALL, permission=Permission.DENY))
+    stage.create([1])
+    stage[1].asks(fetch(0, max_wait_ms=0), FetchRequest.KEY + 11)
+    assert fetched(stage[1].answer()).error_code == 0

@@ -1,0 +1,429 @@
+"""What a broker serves before its clients have signed in, and how they do that."""
+
+from __future__ import annotations
+
+from random import Random
+from typing import Any
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from kcluster.basics.limits import LIMITS
+from kcluster.core.metadata import records as r
+from kcluster.core.metadata.credentials import ScramMechanism
+from kcluster.core.sasl.keys import read_keys
+from kcluster.core.sasl.scram import credential_of, salted_password
+from kcluster.core.traces import SignInFailed
+from kcluster.core.turn import Request
+from kcluster.errors import ErrorCode
+from kcluster.wire.apis import APIS
+from kcluster.wire.messages.api_versions import ApiVersionsRequest
+from kcluster.wire.messages.metadata import MetadataRequest
+from kcluster.wire.messages.sasl_authenticate import SaslAuthenticateRequest
+from kcluster.wire.messages.sasl_handshake import SaslHandshakeRequest
+from kcluster.wire.security import ANONYMOUS, Security
+from tests.support.core.broker.stage import Member, Stage, produce
+from tests.support.core.sasl import token_maker
+from tests.support.core.sasl.scram_client import ScramClient
+
+USERS = [
+    r.ScramCredentialChanged(
+        user,
+        mechanism,
+        credential_of(salted_password(user, b"salt", 4096, mechanism), b"salt", 4096, mechanism),
+    )
+    for user in ("alice", "bob")
+    for mechanism in ScramMechanism
+]
+KEYS = read_keys(token_maker.key_set())
+SHA_256, SHA_512 = "SCRAM-SHA-256", "SCRAM-SHA-512"
+VERSIONS = ApiVersionsRequest(client_software_name="test", client_software_version="1")
+
+
+class GuardedStage(Stage):
+    def __init__(self, **settings: str) -> None:
+        super().__init__(**settings)
+        self.slow_work: list[Any] = []
+        """Passwords that are not checked yet."""
+
+    def work(self) -> None:
+        for event in self.slow_work:
+            event.run()
+            self[1].run(event)
+        self.slow_work.clear()
+
+
+def stage_of(*mechanisms: str, secret: str = "secret", **settings: str) -> GuardedStage:
+    """A broker with sign-in, and the users alice and bob. Their passwords are their names."""
+    stage = GuardedStage(**settings)
+    for member in stage.members.values():
+        member.core.state.security = Security(mechanisms=mechanisms or (SHA_256, SHA_512))
+        member.core.require_authentication(Random(1), stage.slow_work.append, lambda: KEYS, secret)
+    stage.create([1])
+    stage.dictate(*USERS)
+    return stage
+
+
+def user_of(member: Member, connection: int = 1) -> str:
+    return member.core.connections.by_number[connection].user
+
+
+def begin(member: Member, mechanism: str = SHA_256, version: int = 1, connection: int = 1) -> Any:
+    member.asks(SaslHandshakeRequest(mechanism=mechanism), version, connection)
+    return member.answer()
+
+
+def send(member: Member, token: bytes, connection: int = 1) -> None:
+    member.asks(SaslAuthenticateRequest(auth_bytes=token), 2, connection)
+
+
+def sign_in(
+    member: Member, user: str = "alice", password: str = "", mechanism: str = SHA_256
+) -> Any:
+    """Returns the last answer; None when there is none yet."""
+    assert begin(member, mechanism).error_code == 0
+    client = ScramClient(user, password or user, mechanism)
+    send(member, client.first())
+    send(member, client.last(member.answer().auth_bytes))
+    answers = member.answers()
+    if answers and not answers[-1].error_code:
+        assert client.trusts(answers[-1].auth_bytes)
+    return answers[-1] if answers else None
+
+
+@pytest.mark.parametrize("mechanism", [SHA_256, SHA_512])
+def test_a_client_that_has_signed_in_is_served(mechanism: str) -> None:
+    member = stage_of()[1]
+    member.asks(VERSIONS, 3)
+    assert member.answer().error_code == 0
+    assert sign_in(member, mechanism=mechanism).session_lifetime_ms == 0
+    assert user_of(member) == "alice"
+    member.asks(produce(b"value"), 9)
+    member.answer()
+    assert member.records() == [b"value"]
+
+
+@pytest.mark.parametrize("request_", [produce(b"value"), MetadataRequest()])
+def test_any_other_request_before_the_sign_in_closes_the_connection(request_: Any) -> None:
+    member = stage_of()[1]
+    member.asks(request_, 9)
+    assert member.closed == [1]
+    member.asks(request_, 9)
+    assert (member.answers(), member.records()) == ([], [])
+
+
+def test_a_request_in_place_of_a_token_gets_an_error() -> None:
+    """Some clients do not notice that their token was refused."""
+    stage = stage_of("OAUTHBEARER")
+    member = stage[1]
+    begin(member, "OAUTHBEARER")
+    send(member, b"n,,\x01auth=Bearer a.b.c\x01\x01")
+    assert b"invalid_token" in member.answer().auth_bytes
+    member.asks(produce(b"value"), 9)
+    assert (member.answers(), member.closed) == ([], [])
+    stage.wait(101)
+    [topic] = member.answer().responses
+    assert topic.partition_responses[0].error_code == ErrorCode.ILLEGAL_SASL_STATE
+    [failure] = member.traced(SignInFailed)
+    assert failure.cause == "it has a part that is not base64"
+    assert (member.closed, member.records()) == ([1], [])
+
+
+def test_a_client_may_ask_for_versions_a_few_times() -> None:
+    member = stage_of()[1]
+    for _ in range(3):
+        member.asks(VERSIONS, 3)
+    assert not member.closed
+    member.asks(VERSIONS, 3)
+    assert member.closed == [1]
+
+
+def test_a_failure_is_answered_late_and_does_not_tell_whether_the_user_exists() -> None:
+    texts = set()
+    for user in ("alice", "nobody"):
+        stage = stage_of()
+        member = stage[1]
+        assert sign_in(member, user, "wrong") is None
+        member.asks(produce(b"value"), 9, correlation=8)
+        stage.wait(99)
+        assert (member.replies, member.closed) == ([], [])
+        stage.wait(1)
+        answer = member.answer()
+        assert answer.error_code == ErrorCode.SASL_AUTHENTICATION_FAILED
+        texts.add(answer.error_message)
+        assert member.closed == [1]
+        assert member.records() == []
+    assert len(texts) == 1
+
+
+def test_an_unknown_mechanism_is_refused_with_the_known_ones() -> None:
+    stage = stage_of(SHA_512)
+    stage[1].asks(SaslHandshakeRequest(mechanism=SHA_256), 1)
+    stage.wait(100)
+    answer = stage[1].answer()
+    assert answer.error_code == ErrorCode.UNSUPPORTED_SASL_MECHANISM
+    assert answer.mechanisms == [SHA_512]
+    assert stage[1].closed == [1]
+
+
+def test_no_later_version_of_the_handshake_is_offered() -> None:
+    """KAFKA-9577: Java clients before 2.5 send the latest version that the broker offers, even if
+    they do not know it."""
+    assert APIS[SaslHandshakeRequest.KEY].versions.high == 1
+
+
+def bare(member: Member, token: bytes) -> bytes:
+    """Send a token without a header. Returns the token of the broker."""
+    member.run(Request(1, memoryview(bytearray(token))))
+    [reply] = member.replies
+    member.replies.clear()
+    frame = b"".join(bytes(part) for part in reply.parts)  # type: ignore[arg-type]
+    assert int.from_bytes(frame[:4], "big") == len(frame) - 4
+    return frame[4:]
+
+
+def test_after_version_0_of_the_handshake_tokens_have_no_headers() -> None:
+    stage = stage_of()
+    member = stage[1]
+    begin(member, version=0)
+    client = ScramClient("alice", "alice")
+    last = client.last(bare(member, client.first()))
+    assert client.trusts(bare(member, last))
+    member.asks(produce(b"value"), 9)
+    assert member.answer()
+    assert member.records() == [b"value"]
+
+    member.hangs_up()
+    begin(member, version=0)
+    member.run(Request(1, memoryview(bytearray(b"n,,"))))
+    stage.wait(100)
+    assert (member.replies, member.closed) == ([], [1])
+
+
+# --- PLAIN ----------------------------------------------------------------------------------
+
+
+def test_a_password_in_plain_text_is_checked_outside_of_the_turn() -> None:
+    stage = stage_of("PLAIN")
+    member = stage[1]
+    begin(member, "PLAIN")
+    member.asks(SaslAuthenticateRequest(auth_bytes=b"\0alice\0alice"), 2, correlation=8)
+    member.asks(produce(b"value"), 9, correlation=9)
+    assert (member.replies, member.records()) == ([], [])
+    stage.work()
+    signed_in, _ = member.answers()
+    assert signed_in.error_code == 0
+    assert (user_of(member), member.records()) == ("alice", [b"value"])
+
+
+@pytest.mark.parametrize(
+    "token",
+    [
+        b"\0alice\0bob", b"\0nobody\0alice", b"bob\0alice\0alice", b"\0alice\0", b"\0\0alice",
+        b"alice", b"\xff", b"\0alice\0alice\0",
+    ],
+)  # fmt: skip
+def test_other_passwords_and_tokens_in_plain_text_are_refused(token: bytes) -> None:
+    stage = stage_of("PLAIN")
+    begin(stage[1], "PLAIN")
+    send(stage[1], token)
+    stage.work()
+    assert stage[1].replies == []
+    stage.wait(100)
+    assert stage[1].answer().error_code == ErrorCode.SASL_AUTHENTICATION_FAILED
+    assert stage[1].closed == [1]
+
+
+def test_the_client_reads_what_kafka_says_of_a_wrong_password() -> None:
+    """Programs look for this text."""
+    stage = stage_of("PLAIN")
+    begin(stage[1], "PLAIN")
+    send(stage[1], b"\0alice\0bob")
+    stage.work()
+    stage.wait(100)
+    text = "Authentication failed: Invalid username or password"
+    assert stage[1].answer().error_message == text
+
+
+def test_only_small_requests_wait_for_the_check() -> None:
+    member = stage_of("PLAIN")[1]
+    begin(member, "PLAIN")
+    send(member, b"\0alice\0alice")
+    member.asks(produce(bytes(LIMITS.early_request_bytes)), 9)
+    assert member.closed == [1]
+
+
+def test_a_client_may_leave_during_the_check() -> None:
+    stage = stage_of("PLAIN")
+    begin(stage[1], "PLAIN")
+    send(stage[1], b"\0alice\0alice")
+    stage[1].hangs_up()
+    stage.work()
+    assert (stage[1].replies, stage[1].closed) == ([], [])
+
+
+# --- sessions that end ----------------------------------------------------------------------
+
+
+def test_a_client_signs_in_again_before_its_session_ends() -> None:
+    stage = stage_of(connections_max_reauth_ms="5000")
+    member = stage[1]
+    assert sign_in(member).session_lifetime_ms == 5000
+    for _ in range(3):
+        stage.wait(4500)
+        assert sign_in(member).session_lifetime_ms == 5000
+        member.asks(produce(b"value"), 9)
+        member.answer()
+    assert len(member.records()) == 3
+    stage.wait(5001)
+    member.asks(produce(b"late"), 9)
+    assert member.closed == [1]
+    assert len(member.records()) == 3
+
+
+def test_repeated_requests_end_with_the_session_too() -> None:
+    stage = stage_of(connections_max_reauth_ms="5000")
+    member = stage[1]
+    sign_in(member)
+    for _ in range(3):
+        member.asks(produce(b"value"), 9)
+    assert member.core.connections.by_number[1].produce_templates, "the short way is open"
+    stage.wait(5001)
+    member.asks(produce(b"value"), 9)
+    assert (member.closed, len(member.records())) == ([1], 3)
+
+
+def test_the_sessions_of_clients_that_cannot_renew_them_end_too() -> None:
+    """KAFKA-9241."""
+    stage = stage_of(connections_max_reauth_ms="5000")
+    member = stage[1]
+    begin(member, version=0)
+    client = ScramClient("alice", "alice")
+    bare(member, client.last(bare(member, client.first())))
+    stage.wait(5001)
+    member.asks(produce(b"value"), 9)
+    assert (member.closed, member.records()) == ([1], [])
+
+
+def test_a_session_keeps_its_user_and_its_mechanism() -> None:
+    stage = stage_of(connections_max_reauth_ms="5000")
+    member = stage[1]
+    sign_in(member)
+    assert sign_in(member, "bob") is None
+    stage.wait(100)
+    assert member.answer().error_code == ErrorCode.SASL_AUTHENTICATION_FAILED
+    assert (member.closed, user_of(member)) == ([1], "alice")
+
+    member.hangs_up()
+    sign_in(member)
+    member.asks(SaslHandshakeRequest(mechanism=SHA_512), 1)
+    stage.wait(100)
+    assert member.answer().mechanisms == [SHA_256]
+
+
+def test_a_client_cannot_sign_in_again_all_the_time_or_without_a_reason() -> None:
+    stage = stage_of(connections_max_reauth_ms="5000")
+    sign_in(stage[1])
+    sign_in(stage[1])
+    assert begin(stage[1]).error_code == ErrorCode.ILLEGAL_SASL_STATE
+    stage.wait(999)
+    assert begin(stage[1]).error_code == ErrorCode.ILLEGAL_SASL_STATE
+    stage.wait(1)
+    assert begin(stage[1]).error_code == 0
+
+    member = stage_of()[1]
+    sign_in(member)
+    assert begin(member).error_code == ErrorCode.ILLEGAL_SASL_STATE
+
+
+@pytest.mark.parametrize("lifetime_ms", ["0", "5000"])
+def test_a_token_without_a_handshake_is_refused(lifetime_ms: str) -> None:
+    member = stage_of(connections_max_reauth_ms=lifetime_ms)[1]
+    sign_in(member)
+    send(member, b"")
+    assert member.answer().error_code == ErrorCode.ILLEGAL_SASL_STATE
+    member.asks(produce(b"value"), 9)
+    assert member.records() == [b"value"]
+
+
+def test_without_sign_in_everybody_is_anonymous_and_sasl_is_refused() -> None:
+    stage = Stage()
+    assert begin(stage[1]).error_code == ErrorCode.ILLEGAL_SASL_STATE
+    assert user_of(stage[1]) == ANONYMOUS
+
+
+def test_a_session_ends_with_the_token_of_its_client() -> None:
+    """KAFKA-13848."""
+    stage = stage_of("OAUTHBEARER")
+    member = stage[1]
+    begin(member, "OAUTHBEARER")
+    _, real_ms = member.clock()
+    token = token_maker.signed({"sub": "alice", "iat": 0, "exp": (real_ms + 5000) / 1000})
+    send(member, f"n,,\x01auth=Bearer {token}\x01\x01".encode())
+    assert member.answer().session_lifetime_ms == 5000
+    assert user_of(member) == "alice"
+    stage.wait(5001)
+    member.asks(produce(b"value"), 9)
+    assert (member.closed, member.records()) == ([1], [])
+
+
+FIRST = ScramClient("alice", "alice").first()
+STEPS = [
+    (VERSIONS, 3), (produce(b"value"), 9), (MetadataRequest(), 9),
+    *((SaslHandshakeRequest(mechanism=each), 1) for each in (SHA_256, "PLAIN", "GSSAPI")),
+    (SaslHandshakeRequest(mechanism="PLAIN"), 0),
+    *((SaslAuthenticateRequest(auth_bytes=each), 2) for each in (b"\0alice\0alice", FIRST, b"")),
+    b"\0alice\0alice", b"\0alice\0bob", FIRST, b"n", 99, 5001, None,
+]  # fmt: skip
+"""Requests with their versions, frames, times to wait in ms, and None: checks that end."""
+
+
+@given(st.lists(st.sampled_from(STEPS), max_size=12), st.sampled_from(["0", "5000"]))
+def test_no_order_of_requests_serves_a_stranger_or_ends_the_broker(
+    steps: list[Any], lifetime_ms: str
+) -> None:
+    stage = stage_of(SHA_256, "PLAIN", connections_max_reauth_ms=lifetime_ms)
+    member = stage[1]
+    for step in steps:
+        match step:
+            case None:
+                stage.work()
+            case int():
+                stage.wait(step)
+            case bytes():
+                member.run(Request(1, memoryview(bytearray(step))))
+            case request, version:
+                member.asks(request, version)
+        connection = member.core.connections.by_number.get(1)
+        if connection is None or connection.user == ANONYMOUS:
+            assert member.records() == []
+
+
+def test_a_token_may_be_made_after_the_handshake() -> None:
+    stage = stage_of("OAUTHBEARER", sasl_oauthbearer_unsigned_tokens_enable="true")
+    begin(stage[1], "OAUTHBEARER")
+    stage.wait(5000)
+    now_s = stage[1].clock()[1] / 1000
+    token = token_maker.unsigned({"sub": "alice", "iat": now_s, "exp": now_s + 9}, alg="none")
+    send(stage[1], f"n,,\x01auth=Bearer {token}.\x01\x01".encode())
+    assert user_of(stage[1]) == "alice"
+
+
+def test_the_limit_of_the_size_also_holds_when_a_client_signs_in_again() -> None:
+    stage = stage_of(connections_max_reauth_ms="5000", sasl_server_max_receive_size="300")
+    sign_in(stage[1])
+    begin(stage[1])
+    send(stage[1], b"n,,n=alice,r=" + b"x" * 300)
+    [failure] = stage[1].traced(SignInFailed)
+    assert failure.cause == "its 313 bytes are more than sasl.server.max.receive.size"
+
+
+def test_the_salt_of_an_unknown_user_follows_from_the_secret() -> None:
+    def salt(secret: str) -> bytes:
+        member = stage_of(secret=secret)[1]
+        begin(member)
+        send(member, ScramClient("nobody", "").first())
+        return bytes(member.answer().auth_bytes).split(b",")[1]
+
+    assert salt("one") == salt("one") != salt("another")

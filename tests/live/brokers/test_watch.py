@@ -1,0 +1,148 @@
+"""A cluster watched as it changes: what is pushed equals what is answered when asked."""
+
+from __future__ import annotations
+
+import re
+import signal
+import subprocess
+import sys
+import urllib.request
+from collections.abc import Callable
+
+import pytest
+from confluent_kafka import Producer
+
+from kcluster.observe.clients import connected_clients
+from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
+from kcluster.observe.watch import Update, Watch, watch
+from kcluster.supervisor_client.control import UsageError
+from tests.support.live.clusters import LiveCluster
+from tests.support.live.command_line import ok
+
+pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
+
+LOOKS = 240
+"""At 50 ms each."""
+
+
+def until(watching: Watch, is_true: Callable[[Update], bool], what: str) -> Update:
+    for _ in range(LOOKS):
+        update = watching.look()
+        if is_true(update):
+            return update
+    raise AssertionError(f"not seen: {what}")
+
+
+def produce(cluster: LiveCluster, topic: str, count: int) -> None:
+    producer = Producer({"bootstrap.servers": cluster.bootstrap, "acks": "all"})
+    for _ in range(count):
+        producer.produce(topic, b"value")
+    assert producer.flush(30) == 0
+
+
+def partition(snapshot: ClusterSnapshot, topic: str) -> PartitionStatus | None:
+    return next((found for found in snapshot.partitions if found.topic == topic), None)
+
+
+def figures(snapshot: ClusterSnapshot) -> list[PartitionStatus]:
+    return sorted(snapshot.partitions, key=lambda each: (each.topic, each.partition))
+
+
+def test_what_is_pushed_is_what_is_answered(cluster: LiveCluster, topic: str) -> None:
+    cluster.wait_healthy()
+    with watch(cluster.name, interval_ms=50) as watching:
+        until(watching, lambda update: partition(update.snapshot, topic) is not None, "the topic")
+        produce(cluster, topic, 3)
+        until(
+            watching,
+            lambda update: figures(update.snapshot) == figures(cluster.status()),
+            "the figures of a status",
+        )
+        told = partition(watching.look().snapshot, topic)
+        assert told is not None
+        assert [replica.log_end for replica in told.replicas] == [3, 3, 3]
+
+
+def test_a_dead_broker_keeps_its_last_figures_and_falls_behind(
+    cluster: LiveCluster, topic: str
+) -> None:
+    with watch(cluster.name, interval_ms=50) as watching:
+        produce(cluster, topic, 2)
+
+        def is_everywhere(update: Update) -> bool:
+            told = partition(update.snapshot, topic)
+            return told is not None and all(replica.log_end == 2 for replica in told.replicas)
+
+        until(watching, is_everywhere, "two records everywhere")
+        victim = next(id for id in (1, 2, 3) if id != cluster.leader(topic))
+        cluster.kill(victim)
+        produce(cluster, topic, 1)
+
+        def is_behind(update: Update) -> bool:
+            told = partition(update.snapshot, topic)
+            assert told is not None
+            replica = next(each for each in told.replicas if each.broker == victim)
+            return (replica.role, replica.log_end, replica.lag) == ("down", 2, 1)
+
+        until(watching, is_behind, "a lag of one record")
+        cluster.start(victim)
+        until(watching, is_everywhere_of(topic, 3), "three records everywhere")
+
+
+def is_everywhere_of(topic: str, end: int) -> Callable[[Update], bool]:
+    def is_everywhere(update: Update) -> bool:
+        told = partition(update.snapshot, topic)
+        return told is not None and all(
+            (replica.role != "down", replica.log_end) == (True, end) for replica in told.replicas
+        )
+
+    return is_everywhere
+
+
+def test_leaders_are_seen_while_there_is_no_coordinator(cluster: LiveCluster, topic: str) -> None:
+    cluster.kill(0)
+    try:
+        with watch(cluster.name, interval_ms=50) as watching:
+            update = until(
+                watching,
+                lambda update: partition(update.snapshot, topic) is not None,
+                "the image of a broker",
+            )
+            assert update.snapshot.coordinator.state == "killed"
+    finally:
+        cluster.start(0)
+
+
+def test_a_cluster_that_does_not_run_is_refused() -> None:
+    with pytest.raises(UsageError) as refused:
+        watch("no-such-cluster")
+    assert refused.value.exit_code == 3
+
+
+def test_metrics_are_printed_once_or_served(cluster: LiveCluster, topic: str) -> None:
+    produce(cluster, topic, 3)
+    wanted = re.compile(rf'brokertopicmetrics_messagesin_total{{broker="\d",topic="{topic}"}} 3.0')
+    assert wanted.search(ok("metrics", "-c", cluster.name, "--once"))
+    command = [sys.executable, "-m", "kcluster.cli.main", "metrics", "-c", cluster.name]
+    with subprocess.Popen([*command, "--port", "0"], stdout=subprocess.PIPE, text=True) as serving:
+        assert serving.stdout is not None
+        try:
+            url = serving.stdout.readline().strip()
+            with urllib.request.urlopen(url, timeout=30) as response:
+                assert wanted.search(response.read().decode())
+        finally:
+            serving.send_signal(signal.SIGINT)
+        assert serving.wait(30) == 130
+
+
+def test_brokers_name_the_clients_that_are_connected(cluster: LiveCluster, topic: str) -> None:
+    producer = Producer({"bootstrap.servers": cluster.bootstrap, "client.id": topic})
+    producer.produce(topic, b"value")
+    assert producer.flush(30) == 0
+    by_broker = connected_clients(cluster.control, cluster.servers)
+    assert set(by_broker) == {1, 2, 3}
+    own = [each for clients in by_broker.values() for each in clients if each.client_id == topic]
+    assert {(each.address, each.software) for each in own} == {
+        ("127.0.0.1", "confluent-kafka-python")
+    }
+    assert all(each.software_version for each in own)

@@ -1,0 +1,35 @@
+"""Ways to a cluster that the whole suite takes, one after the other.
+
+zeromq   a cluster of ours by its name        tcp   the same by its address
+kafka    Apache Kafka, at KCLUSTER_TEST_KAFKA (host:port); skipped where there is none
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from kcluster.client import Admin
+from tests.support.live.client_ways import Way
+
+
+@pytest.fixture(params=["zeromq", "tcp", "kafka"])
+def way(request: pytest.FixtureRequest) -> Iterator[Way]:
+    name: str = request.param
+    if name == "kafka":
+        bootstrap = os.environ.get("KCLUSTER_TEST_KAFKA", "")
+        if not bootstrap:
+            pytest.skip("KCLUSTER_TEST_KAFKA names no Apache Kafka")
+        where: dict[str, Any] = {"where": bootstrap}
+    else:
+        cluster = request.getfixturevalue("cluster")
+        bootstrap = cluster.bootstrap
+        where = {"cluster": cluster.name} if name == "zeromq" else {"where": bootstrap}
+    with Admin(**where) as admin:
+        found = Way(name, where, bootstrap, admin)
+        yield found
+        if found.topics:
+            admin.delete_topics(*found.topics)

@@ -1,0 +1,277 @@
+"""Transactions of our client: the same over ZeroMQ, over TCP, and with Apache Kafka."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+
+import pytest
+
+from kcluster.client import (
+    Admin,
+    ApiError,
+    AsyncConsumer,
+    AsyncProducer,
+    Consumer,
+    ErrorCode,
+    Producer,
+    ProducerFenced,
+    TopicPartition,
+    TransactionAborted,
+)
+from kcluster.errors import UsageError
+from tests.support.live.client_ways import PATIENCE_S, Way, wait_until
+from tests.support.live.clusters import LiveCluster
+
+pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
+
+
+class Broken(Exception):
+    """Raised by a program in the middle of a transaction."""
+
+
+def new_id() -> str:
+    return f"id-{time.time_ns()}"
+
+
+def read(way: Way, topic: str, isolation_level: str = "read_committed") -> list[int]:
+    """All values, in the order of partitions and offsets."""
+    [described] = way.admin.topics([topic])
+    partitions = [TopicPartition(topic, each.index) for each in described.partitions]
+    # A commit is acknowledged before the last marker is written.
+    wait_until(
+        lambda: (
+            way.admin.offsets(partitions)
+            == way.admin.offsets(partitions, isolation_level="read_committed")
+        ),
+        "all transactions have ended",
+    )
+    with Consumer(topics=topic, isolation_level=isolation_level, **way.where) as consumer:
+        found = sorted(consumer.read_to_end(), key=lambda each: (each.partition, each.offset))
+    return [int(each.value or b"") for each in found]
+
+
+def test_consumers_get_whole_transactions_or_nothing(way: Way) -> None:
+    topic = way.topic(partitions=2)
+    with Producer(**way.where, transactional_id=new_id()) as producer:
+        with producer.transaction():
+            producer.send(topic, b"1", partition=0)
+            producer.send(topic, b"2", partition=1)
+        with pytest.raises(Broken), producer.transaction():
+            producer.wait(producer.send(topic, b"3", partition=0))
+            raise Broken
+        with producer.transaction() as transaction:
+            producer.wait(producer.send(topic, b"4", partition=1))
+            transaction.abort()
+            with pytest.raises(UsageError, match="only in a transaction"):
+                producer.send(topic, b"5", partition=1)
+        with producer.transaction():
+            producer.send(topic, b"6", partition=0)
+    assert read(way, topic) == [1, 6, 2]
+    assert read(way, topic, "read_uncommitted") == [1, 3, 6, 2, 4]
+
+
+def test_a_member_of_a_group_reads_only_committed_records(way: Way) -> None:
+    topic = way.topic()
+    with Producer(**way.where, transactional_id=new_id()) as producer:
+        for number in range(6):
+            with producer.transaction() as transaction:
+                producer.wait(producer.send(topic, b"%d" % number))
+                if number % 2:
+                    transaction.abort()
+    found: list[int] = []
+    with Consumer(
+        topics=topic, group=topic, isolation_level="read_committed", **way.where
+    ) as consumer:
+        while len(found) < 3:
+            found += [int(each.value or b"") for each in consumer.poll()]
+    assert found == [0, 2, 4]
+
+
+def test_a_second_producer_takes_the_id_and_ends_the_open_transaction(way: Way) -> None:
+    topic, id = way.topic(), new_id()
+    with Producer(**way.where, transactional_id=id) as first:
+        with pytest.raises(ProducerFenced, match="another producer has begun"), first.transaction():
+            first.wait(first.send(topic, b"1"))
+            with (
+                Producer(**way.where, transactional_id=id) as second,
+                second.transaction(),
+            ):
+                second.send(topic, b"2")
+        with pytest.raises(ProducerFenced), first.transaction():
+            pass
+    assert read(way, topic) == [2]
+
+
+def test_after_a_refused_record_the_same_producer_goes_on(way: Way) -> None:
+    topic = way.topic(**{"max.message.bytes": "1000"})
+    with Producer(**way.where, transactional_id=new_id()) as producer:
+        with pytest.raises(ApiError) as raised, producer.transaction():
+            producer.wait(producer.send(topic, b"1"))
+            producer.send(topic, b"0" * 2_000)
+        assert raised.value.code is ErrorCode.MESSAGE_TOO_LARGE
+        assert not isinstance(raised.value, TransactionAborted)
+        with producer.transaction():
+            producer.send(topic, b"2")
+    assert read(way, topic) == [2]
+
+
+@pytest.mark.parametrize("group_protocol", ["classic", "consumer", None])
+def test_each_record_is_processed_once_although_transactions_are_aborted(
+    way: Way, group_protocol: str | None
+) -> None:
+    """None: the consumer chooses its partitions, and uses the group only for offsets."""
+    source, target = way.topic(partitions=2), way.topic()
+    with Producer(**way.where) as producer:
+        for number in range(40):
+            producer.send(source, b"%d" % number, partition=number % 2)
+    rounds = 0
+    with (
+        Producer(**way.where, transactional_id=new_id()) as producer,
+        Consumer(
+            topics=source if group_protocol else (), group=source, auto_commit=False,
+            group_protocol=group_protocol or "classic", **way.where,
+        ) as consumer,
+    ):  # fmt: skip
+        if group_protocol is None:
+            consumer.assign(source)
+        done = 0
+        while done < 40:
+            records = consumer.poll(limit=7)
+            rounds += bool(records)
+            try:
+                with producer.transaction():
+                    for record in records:
+                        producer.send(target, record.value)
+                    if rounds % 4 == 1:
+                        raise Broken
+                    producer.send_offsets(consumer)
+                    if rounds % 4 == 2:
+                        raise Broken
+                done += len(records)
+            except Broken:
+                rounds += 1
+                consumer.rewind()
+        ends = {TopicPartition(source, index): 20 for index in (0, 1)}
+        assert consumer.committed(list(ends)) == ends
+    assert sorted(read(way, target)) == list(range(40))
+
+
+def test_offsets_past_an_aborted_transaction_are_refused(way: Way) -> None:
+    source = way.topic()
+    with Producer(**way.where) as producer:
+        for number in range(3):
+            producer.send(source, b"%d" % number)
+    with (
+        Producer(**way.where, transactional_id=new_id()) as producer,
+        Consumer(topics=source, group=source, auto_commit=False, **way.where) as consumer,
+    ):
+
+        def poll() -> list[bytes | None]:
+            while not (records := consumer.poll(limit=1)):
+                pass
+            return [record.value for record in records]
+
+        assert poll() == [b"0"]
+        with pytest.raises(Broken), producer.transaction():
+            raise Broken
+        assert poll() == [b"1"]
+        with pytest.raises(UsageError, match="would be lost"), producer.transaction():
+            producer.send_offsets(consumer)
+        consumer.rewind()
+        assert poll() == [b"0"]
+        with producer.transaction():
+            producer.send_offsets(consumer)
+        assert poll() == [b"1"]
+
+
+def test_a_consumer_that_commits_itself_cannot_take_part(way: Way) -> None:
+    with (
+        Producer(**way.where, transactional_id=new_id()) as producer,
+        Consumer(topics=way.topic(), group="g", **way.where) as consumer,
+        pytest.raises(UsageError, match="commits its offsets itself"),
+        producer.transaction(),
+    ):
+        producer.send_offsets(consumer)
+
+
+def test_transactions_with_asyncio(way: Way) -> None:
+    topic = way.topic()
+
+    async def main() -> list[int]:
+        async with AsyncProducer(**way.where, transactional_id=new_id()) as producer:
+            for number in range(4):
+                async with producer.transaction() as transaction:
+                    await producer.wait(await producer.send(topic, b"%d" % number))
+                    if number == 1:
+                        await transaction.abort()
+            with pytest.raises(Broken):
+                async with producer.transaction():
+                    await producer.send(topic, b"4")
+                    raise Broken
+        found: list[int] = []
+        async with AsyncConsumer(
+            topics=topic, isolation_level="read_committed", **way.where
+        ) as consumer:
+            while len(found) < 3:
+                found += [int(each.value or b"") for each in await consumer.poll()]
+        return found
+
+    assert asyncio.run(asyncio.wait_for(main(), PATIENCE_S)) == [0, 2, 3]
+
+
+def test_each_record_is_processed_once_with_asyncio(way: Way) -> None:
+    source, target = way.topic(), way.topic()
+
+    async def main() -> None:
+        async with (
+            AsyncProducer(**way.where, transactional_id=new_id()) as producer,
+            AsyncConsumer(topics=source, group=source, auto_commit=False, **way.where) as consumer,
+        ):
+            async with producer.transaction():
+                for number in range(10):
+                    await producer.send(source, b"%d" % number)
+            done, has_failed = 0, False
+            while done < 10:
+                records = await consumer.poll(limit=4)
+                try:
+                    async with producer.transaction():
+                        for record in records:
+                            await producer.send(target, record.value)
+                        await producer.send_offsets(consumer)
+                        if records and not has_failed:
+                            has_failed = True
+                            raise Broken
+                    done += len(records)
+                except Broken:
+                    consumer.rewind()
+
+    asyncio.run(asyncio.wait_for(main(), PATIENCE_S))
+    assert read(way, target) == list(range(10))
+
+
+def test_a_transaction_survives_the_death_of_its_coordinator_and_of_a_leader(
+    cluster: LiveCluster, topic: str
+) -> None:
+    id = new_id()
+    with Producer(cluster=cluster.name, transactional_id=id) as producer:
+        with producer.transaction():
+            producer.send(topic, b"0")
+        with Admin(cluster=cluster.name) as admin:
+            [found] = admin.describe_transactions([id])
+        with producer.transaction():
+            producer.wait(producer.send(topic, b"1"))
+            cluster.kill(found.coordinator)
+            producer.send(topic, b"2")
+        cluster.heal()
+        with producer.transaction():
+            producer.wait(producer.send(topic, b"3"))
+            cluster.kill(cluster.leader(topic))
+            producer.send(topic, b"4")
+    for isolation_level in ("read_committed", "read_uncommitted"):
+        with Consumer(cluster=cluster.name, isolation_level=isolation_level) as consumer:
+            consumer.assign(topic)
+            values: list[int] = []
+            while len(values) < 5:
+                values += [int(each.value or b"") for each in consumer.poll()]
+        assert values == [0, 1, 2, 3, 4]

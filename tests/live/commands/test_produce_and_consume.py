@@ -1,0 +1,356 @@
+"""`produce` and `consume` as people type them: what is refused, and how much was written before."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from kcluster.cli import main
+from kcluster.client import Admin, Producer
+from kcluster.observe.snapshot import ClusterSnapshot
+from kcluster.registry.client import Entry
+from kcluster.registry.formats.schema import SchemaType
+from tests.support.commands import kcluster, program
+from tests.support.live.clusters import LiveCluster
+from tests.support.live.command_line import KCLUSTER
+from tests.support.registry import served
+
+pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
+
+READ_COMMITTED = ("--isolation-level", "read_committed")
+
+
+def produce(topic: str, content: bytes, *words: str) -> tuple[int, str]:
+    """(exit code, standard error) of a command that is given this input."""
+    done = subprocess.run(
+        [*program(), "produce", topic, "-c", "live", *words],
+        input=content,
+        capture_output=True,
+        check=False,
+    )
+    return done.returncode, done.stderr.decode()
+
+
+def consumed(topic: str, *words: str) -> str:
+    """What `consume` prints of the whole topic."""
+    done = kcluster("consume", topic, "-c", "live", "--from", "start", "-e", *words)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def test_records_go_round_through_json(cluster: LiveCluster, topic: str) -> None:
+    lines = (
+        '{"value": {"a": 1}, "key": "k", "timestamp": 1700000000000, "headers": {"h": null}}\n'
+        '{"value": null, "key": "gone", "timestamp": 1700000000001}\n'
+        '{"value_base64": "/wA=", "timestamp": 1700000000002}'
+    )
+    assert produce(topic, lines.encode("utf-16"), "-i", "jsonl")[0] == 0
+    written = consumed(topic, "-o", "jsonl")
+    copy = cluster.topic(f"{topic}-copy")
+    assert produce(copy, written.encode(), "-i", "jsonl")[0] == 0
+    assert consumed(copy, "-o", "jsonl") == written.replace(topic, copy)
+    assert [json.loads(line).get("value") for line in written.splitlines()] == [
+        '{"a":1}', None, None,
+    ]  # fmt: skip
+
+
+def test_grep_begins_at_the_start_and_says_how_far_it_has_looked(
+    cluster: LiveCluster, topic: str
+) -> None:
+    assert produce(topic, "a:Köln\nb:Bonn\nKÖLN:c\nd:köln\n".encode(), "-K", ":")[0] == 0
+    command = ("consume", topic, "-c", "live", "--grep")
+    done = kcluster(*command, "Köln", "-e")
+    assert (done.stdout, done.stderr) == ("Köln\n", "searched 4 offsets: 1 match\n")
+    done = kcluster(*command, "köln", "--ignore-case", "-n", "2")
+    assert done.stdout == "Köln\nc\n"
+    assert done.stderr.splitlines() == [
+        "searched 3 of 4 offsets (75%): 2 matches", f"not searched: {topic}-0 from offset 3",
+    ]  # fmt: skip
+    assert "exclude each other" in kcluster(*command, "a", "-g", topic).stderr
+    assert "is empty" in kcluster(*command, "").stderr
+
+
+def test_grep_searches_decoded_records_and_fails_without_their_schemas(
+    cluster: LiveCluster, topic: str, capfdbinary: pytest.CaptureFixture[bytes]
+) -> None:
+    def grep(text: str, *words: str) -> tuple[int, bytes, bytes]:
+        at = ("-b", cluster.bootstrap, "--registry", registry.url)
+        code = main.run(["consume", topic, *at, "-e", "-f", "%o", "--grep", text, *words])
+        return code, *capfdbinary.readouterr()
+
+    state = {"type": "enum", "name": "State", "symbols": ["OPEN", "PAID"]}
+    proto = 'syntax = "proto3"; enum S { NEW = 0; SENT = 1; } message A { int32 n = 1; S s = 2; }'
+    with served.running() as registry, Producer(cluster.bootstrap) as producer:
+        registry.add("avro", served.record("Order", order="long", state=state))
+        registry.client.register("proto", Entry(proto, SchemaType.PROTOBUF))
+        registry.client.register("json", Entry("{}", SchemaType.JSON))
+        for value, key in [
+            (b"\0\0\0\0\1\xce\x49\2", None),
+            (b"plain", b"\0\0\0\0\2\0\x08\xe7\x24\x10\1"),
+            (b'\0\0\0\0\3{"phone": "\\u002B49"}', None),
+            (b"plain 4711", None),
+            (b"\0\0\0\0\x09unknown id", None),
+        ]:
+            producer.send(topic, value, key, partition=0)
+        assert producer.flush(30)
+        expected = {"4711": b"013", "PAID": b"0", '"s":"SENT"': b"1", ':"+49': b"2", "id": b"4"}
+        assert {text: grep(text)[:2] for text in expected} == {
+            text: (0, offsets) for text, offsets in expected.items()
+        }
+        assert b"the registry has no schema 9" in grep("order")[2]
+    code, offsets, errors = grep("4711")
+    assert (code, offsets) == (1, b"3")
+    assert b"may have missed records" in errors
+    assert grep("4711", "--no-decode")[:2] == (0, b"3")
+
+
+def test_produce_says_when_it_has_created_its_topic(cluster: LiveCluster, topic: str) -> None:
+    says = [kcluster("produce", f"{topic}-new", "hi", "-c", "live").stderr for _ in range(2)]
+    assert [each.count("did not exist, and was created") for each in says] == [1, 0]
+
+
+def test_a_wrong_line_ends_the_command_after_what_stands_before_it(
+    cluster: LiveCluster, topic: str
+) -> None:
+    code, told = produce(topic, b'{"value": 1}\n{"value": 2}\n{"key": "x"}\n', "-i", "jsonl")
+    assert code == 2 and "line 3 is not a record" in told
+    assert "2 records before it were written" in told
+    code, told = produce(topic, b"a\tb\nab\n", "-K", "\\t")
+    assert code == 2 and "line 2 has no '\\t'" in told and "1 record before it was" in told
+    code, told = produce(topic, b"x\n" + b"y" * 1_100_000 + b"\nz\n")
+    assert code == 1 and "line 2: MESSAGE_TOO_LARGE; 2 of 3 records were acknowledged" in told
+    assert consumed(topic, "-f", "%k/%s\\n") == "/1\n/2\na/b\n/x\n/z\n"
+
+
+def test_records_leave_while_the_input_is_open(cluster: LiveCluster, topic: str) -> None:
+    producer = subprocess.Popen(
+        [*KCLUSTER, "produce", topic, "-c", "live"],
+        stdin=subprocess.PIPE, stderr=subprocess.PIPE,
+    )  # fmt: skip
+    assert producer.stdin is not None
+    consumer = subprocess.Popen(
+        [*KCLUSTER, "consume", topic, "-c", "live", "--from", "start", "-n", "1"],
+        stdout=subprocess.PIPE,
+    )
+    producer.stdin.write(b"early\n")
+    producer.stdin.flush()
+    assert consumer.communicate()[0] == b"early\n"
+    _, told = producer.communicate(b"late\n")
+    assert producer.returncode == 0 and "2 records" in told.decode()
+
+
+def test_whoever_waits_is_told_why_and_ctrl_c_says_what_was_done(cluster: LiveCluster) -> None:
+    topic = cluster.topic("waits", replicas=2, configs={"min.insync.replicas": "2"})
+    leader = cluster.leader(topic)
+    [other] = {
+        replica.broker
+        for found in cluster.status().partitions
+        if found.topic == topic
+        for replica in found.replicas
+    } - {leader}
+    cluster.kill(other)
+    for command, reason in (
+        (["produce", topic], f"{topic}-0 has 1 replica in sync (broker {leader}), and"
+         " min.insync.replicas is 2"),
+        (["consume", topic, "--from", "start"], f"{topic}-0 has no leader: brokers"),
+    ):  # fmt: skip
+        if command[0] == "consume":
+            cluster.kill(leader)
+        waiting = subprocess.Popen(
+            [*KCLUSTER, *command, "-c", "live"],
+            stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+        )  # fmt: skip
+        assert waiting.stdin is not None and waiting.stderr is not None
+        if command[0] == "produce":
+            waiting.stdin.write("x\n")
+            waiting.stdin.flush()
+        assert waiting.stderr.readline().startswith(f"still waiting: {reason}")
+        waiting.send_signal(signal.SIGINT)
+        _, told = waiting.communicate()
+        assert waiting.returncode == 130
+        assert command[0] == "consume" or "0 records written to waits; 1 not acknowledged" in told
+
+
+def test_consume_names_a_topic_that_is_missing_and_waits_for_it(cluster: LiveCluster) -> None:
+    cluster.topic("payments")
+    command = [*KCLUSTER, "consume", "paymets", "-c", "live"]
+    done = subprocess.run([*command, "-e"], capture_output=True, text=True, check=False)
+    assert done.returncode == 4
+    assert done.stderr.splitlines() == [
+        "error: there is no topic paymets",
+        "similar names: payments",
+        "try: kcluster consume payments --from start -e -c live",
+    ]
+    for words in ([], ["-g", "paymets"]):
+        waiting = subprocess.Popen(
+            [*command, "-n", "1", *words], stdout=subprocess.PIPE, stderr=subprocess.PIPE
+        )
+        assert waiting.stderr is not None
+        told = waiting.stderr.readline()
+        if not words:
+            assert (
+                told == b"topic paymets does not exist (did you mean payments?); waiting for it\n"
+            )
+            # What makes the topic is read as well, although the reading begins at its end.
+            assert produce("paymets", b"first\n")[0] == 0
+            assert waiting.communicate()[0] == b"first\n"
+        else:
+            assert told.startswith(b"group paymets: assigned paymets-0")
+            assert produce("paymets", b"second\n")[0] == 0
+            assert waiting.communicate()[0] == b"second\n"
+
+
+def test_consume_leaves_out_aborted_records_if_asked(cluster: LiveCluster, topic: str) -> None:
+    with Producer(cluster=cluster.name, transactional_id=topic) as producer:
+        with producer.transaction() as transaction:
+            producer.wait(producer.send(topic, b"aborted"))
+            transaction.abort()
+        with producer.transaction():
+            producer.send(topic, b"committed")
+    # The command may begin before the last marker is written.
+    command = [*program(), "consume", topic, "-c", "live", "--from", "start", "-n", "1"]
+    done = subprocess.run([*command, *READ_COMMITTED], capture_output=True, check=True)
+    assert done.stdout == b"committed\n"
+    assert consumed(topic, "-g", topic, *READ_COMMITTED) == "committed\n"
+    assert consumed(topic, "--grep", "ted") == "aborted\ncommitted\n"
+    assert consumed(topic, "--grep", "ted", *READ_COMMITTED) == "committed\n"
+    assert consumed(topic) == "aborted\ncommitted\n"
+
+
+def held_open(topic: str, line: bytes, *words: str) -> subprocess.Popen[bytes]:
+    """A `produce` that has written this line, and waits for more input."""
+    sending = subprocess.Popen(
+        [*KCLUSTER, "produce", topic, "-c", "live", *words],
+        stdin=subprocess.PIPE, stderr=subprocess.PIPE,
+    )  # fmt: skip
+    give(sending, line)
+    before = ["--from", "start", "-f", "%s\\n", "-n", "1"]
+    assert kcluster("consume", topic, "-c", "live", *before).stdout == line.decode()
+    return sending
+
+
+def give(sending: subprocess.Popen[bytes], line: bytes) -> None:
+    assert sending.stdin is not None
+    sending.stdin.write(line)
+    sending.stdin.flush()
+
+
+def test_a_repeated_payment_is_stored_once_with_idempotence_and_each_time_without(
+    cluster: LiveCluster, topic: str
+) -> None:
+    careless = cluster.topic(f"{topic}-careless")
+    words = ("--request-timeout", "200ms")
+    sending = [
+        held_open(topic, b"before\n", *words),
+        held_open(careless, b"before\n", *words, "--no-idempotence"),
+    ]
+    leaders = {cluster.leader(name) for name in (topic, careless)}
+    followers = [id for id in (1, 2, 3) if id not in leaders]
+    cluster.pause(*followers)
+    for each in sending:
+        give(each, b"10 EUR\n")
+
+    def is_written_twice(status: ClusterSnapshot) -> bool:
+        [found] = [each for each in status.partitions if each.topic == careless]
+        return any((each.log_end or 0) >= 3 for each in found.replicas)
+
+    cluster.wait(is_written_twice, "the payment is written twice")
+    cluster.resume(*followers)
+    for each in sending:
+        each.communicate()
+        assert each.returncode == 0
+    assert consumed(topic) == "before\n10 EUR\n"
+    assert consumed(careless).count("10 EUR") > 1
+
+
+def test_the_end_of_the_input_decides_on_a_transaction(cluster: LiveCluster, topic: str) -> None:
+    in_transaction = ("--transaction", topic)
+    sending = held_open(topic, b"committed\n", *in_transaction)
+    assert consumed(topic, *READ_COMMITTED) == ""
+    _, told = sending.communicate()
+    assert f"transaction {topic} committed: 1 record written" in told.decode()
+
+    code, refused = produce(topic, b"a:1\n2\n", "-K", ":", *in_transaction)
+    assert code == 2 and f"transaction {topic} was aborted" in refused
+    done = kcluster("produce", topic, "aborted", "-c", "live", *in_transaction, "--abort")
+    assert done.returncode == 0 and f"transaction {topic} aborted" in done.stderr
+    assert consumed(topic).endswith("aborted\n")
+    assert consumed(topic, "-g", topic, *READ_COMMITTED) == "committed\n"
+
+
+def test_ctrl_c_aborts_a_transaction(cluster: LiveCluster, topic: str) -> None:
+    sending = held_open(topic, b"aborted\n", "--transaction", topic)
+    sending.send_signal(signal.SIGINT)
+    _, told = sending.communicate()
+    assert sending.returncode == 130 and f"transaction {topic} aborted" in told.decode()
+    assert consumed(topic, "-g", topic, *READ_COMMITTED) == ""
+
+
+INTERRUPTED_WHILE_SENDING = """
+import runpy, signal
+from kcluster.client.runners.driver import Driver
+
+def send(self, requests, send=Driver._send):
+    if any(type(each.request).__name__ == "ProduceRequest" for each in requests):
+        Driver._send = send
+        signal.raise_signal(signal.SIGINT)
+    send(self, requests)
+
+Driver._send = send
+runpy.run_module("kcluster.cli.main", run_name="__main__")
+"""
+
+
+def test_ctrl_c_loses_no_request_that_is_just_being_sent(cluster: LiveCluster, topic: str) -> None:
+    command = [sys.executable, "-c", INTERRUPTED_WHILE_SENDING, "produce", topic, "-c", "live"]
+    lines = "".join(f"{number}\n" for number in range(5000))
+    done = subprocess.run(
+        [*command, "--rate", "500"], input=lines, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stderr
+    written = consumed(topic)
+    assert written and written != lines and lines.startswith(written)
+
+
+def test_a_fenced_transaction_is_explained(cluster: LiveCluster, topic: str) -> None:
+    sending = held_open(topic, b"aborted\n", "--transaction", topic)
+    with Admin(cluster=cluster.name) as admin:
+        admin.fence_producer(topic)
+    _, told = sending.communicate(b"more\n")
+    assert sending.returncode == 1 and "an abort command" in told.decode()
+
+
+def test_a_member_without_a_partition_says_so(cluster: LiveCluster, topic: str) -> None:
+    reader, writer = os.pipe()
+    members = [
+        subprocess.Popen([*KCLUSTER, "consume", topic, "-c", "live", "-g", topic], stderr=writer)
+        for _ in range(2)
+    ]
+    os.close(writer)
+    with os.fdopen(reader) as told:
+        assert any("no partition is left for this member" in line for line in told)
+        for each in members:
+            each.terminate()
+        told.read()
+    assert [each.wait() for each in members] == [143, 143]
+
+
+def test_plain_values_for_a_topic_with_a_subject_get_one_note(
+    cluster: LiveCluster, topic: str, capfd: pytest.CaptureFixture[str]
+) -> None:
+    def notes(*words: str) -> int:
+        at = ("-b", cluster.bootstrap, "--registry", registry.url)
+        assert main.run(["produce", topic, *words, *at]) == 0
+        return capfd.readouterr().err.count(f"--schema {topic}-value encodes them")
+
+    with served.running() as registry:
+        assert notes("tea") == 0
+        registry.add(f"{topic}-value", "string")
+        assert notes("tea") == 1
+        assert notes("tea", "--schema", f"{topic}-value") == 0
+    assert notes("tea") == 0, "a registry that is down does not keep records from being written"

@@ -1,0 +1,68 @@
+"""The fixtures of docs/testing.md that copy masked records from production."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from kcluster import Cluster
+from kcluster.registry import values
+from kcluster.registry.client import Entry, local_registry
+from tests.support import commands
+from tests.support.pages import DOCS, blocks
+from tests.support.registry.served import record
+
+pytestmark = [pytest.mark.live, pytest.mark.long, pytest.mark.timeout(120)]
+
+FURTHER_TESTS = """
+from kcluster.registry.client import RegistryClient
+from kcluster.registry.values import Values
+
+@pytest.mark.parametrize("turn", range(2))
+def test_each_test_finds_the_masked_records(production, turn):
+    orders = production.topic("orders").records()
+    with RegistryClient(production.schema_registry_url) as registry:
+        values = Values(registry, is_patient=True)
+        found = [values.decode(each.value).value for each in orders]
+    assert sorted(each["number"] for each in found) == list(range(500, 10_500))
+    for order, value in zip(orders, found):
+        assert value["customer"]["email"].endswith("@example.com")
+        assert value["customer"]["id"] == int(order.key)
+    production.reset()
+"""
+
+
+@pytest.mark.usefixtures("live_home")
+def test_production_is_read_once_and_each_test_finds_its_last_records(tmp_path: Path) -> None:
+    shown = blocks(DOCS / "testing.md")
+    [rules] = [each.text for each in shown if each.text.startswith("# mask.toml")]
+    [example] = [each.text for each in shown if "PRODUCTION" in each.text]
+    (tmp_path / "mask.toml").write_text(rules)
+    (tmp_path / "test_orders.py").write_text(example + FURTHER_TESTS)
+    commands.write_program(tmp_path / "kcluster")
+    order = record("Order", number="int", customer=record("Customer", id="long", email="string"))
+    with Cluster(brokers=1, schema_registry=True) as production:
+        registry = local_registry(production.name)
+        assert registry is not None
+        with registry:
+            registry.register("other-value", Entry('"int"'))
+            schema, _ = registry.parsed(registry.register("orders-value", Entry(json.dumps(order))))
+        production.topic("orders", partitions=3)
+        with production.producer() as producer:
+            for number in range(10_500):
+                customer = {"id": number % 700, "email": f"{number % 700}@private.org"}
+                value = values.encode(schema, 2, {"number": number, "customer": customer})
+                key = str(customer["id"]).encode()
+                producer.send("orders", value, key, timestamp_ms=1_000_000 + number)
+        variables = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "PRODUCTION": production.name}
+        done = subprocess.run(
+            [sys.executable, "-m", "pytest", "-s", "-p", "no:cacheprovider"], cwd=tmp_path,
+            env=os.environ | variables, capture_output=True, text=True, check=False,
+        )  # fmt: skip
+    assert "3 passed" in done.stdout, done.stdout + done.stderr
+    assert (done.stdout + done.stderr).count("with the secret in") == 1

@@ -1,0 +1,501 @@
+"""`kcluster copy` from a cluster with TLS, SCRAM and ACLs to a smaller one, also with trouble."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import json
+import threading
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from kcluster import AsyncCluster, Cluster
+from kcluster.client import Admin, Consumer, Producer, TopicPartition
+from kcluster.client.transport.connect import Target
+from kcluster.errors import ArgumentError, CheckFailed, UsageError
+from kcluster.registry.client import Entry, local_registry
+from kcluster.supervisor_client.find import saved_file
+from kcluster.tools.copy import acls, partition, run
+from kcluster.tools.copy.report import Problem, Result, Watcher
+from kcluster.tools.copy.request import Request, Side
+from kcluster.tools.copy.run import Copy
+from kcluster.tools.copy.task import Progress
+from tests.support.commands import kcluster
+from tests.support.live.clusters import LiveCluster
+from tests.support.live.command_line import ok
+from tests.support.registry.direct import Direct
+
+pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
+
+PROD, LAPTOP = "copy-prod", "copy-laptop"
+SIDES = ("--from", PROD, "--to", LAPTOP)
+DAY_MS = 86_400_000
+
+_numbers = itertools.count()
+
+
+@pytest.fixture(scope="module")
+def clusters(live_home: Path) -> Iterator[tuple[LiveCluster, LiveCluster]]:
+    few = {"offsets.topic.num.partitions": "1"}
+    secure: dict[str, Any] = {"has_tls": True, "mechanisms": ("SCRAM-SHA-256",), "has_acls": True}
+    source = LiveCluster(PROD, brokers=2, options=few, **secure)
+    small = few | {"message.max.bytes": "100000", "group.initial.rebalance.delay.ms": "0"}
+    target = LiveCluster(LAPTOP, brokers=1, options=small, has_acls=True)
+    yield source, target
+    source.close()
+    target.close()
+
+
+@pytest.fixture
+def prod(clusters: object) -> Iterator[Admin]:
+    with Admin(cluster=PROD) as admin:
+        yield admin
+
+
+@pytest.fixture
+def laptop(clusters: object) -> Iterator[Admin]:
+    with Admin(cluster=LAPTOP) as admin:
+        yield admin
+
+
+def filled(prod: Admin, count: int = 6, configs: dict[str, str] | None = None) -> str:
+    """A new topic with two partitions, and records of yesterday."""
+    name = f"t{next(_numbers)}"
+    prod.create_topic(name, 2, 2, configs)
+    write(PROD, name, range(count))
+    return name
+
+
+def write(cluster: str, topic: str, numbers: range, partitions: int = 2, size: int = 0) -> None:
+    at = int(time.time() * 1000) - DAY_MS
+    with Producer(cluster=cluster) as producer:
+        for n in numbers:
+            value = b"%d" % n + bytes(size)
+            producer.send(
+                topic, value, key=b"%d" % n, partition=n % partitions, timestamp_ms=at + n
+            )
+
+
+def records(cluster: str, topic: str) -> list[tuple[int, bytes | None, bytes | None, int]]:
+    with Consumer(cluster=cluster, topics=topic) as consumer:
+        found = [(x.tp.partition, x.key, x.value, x.timestamp) for x in consumer.read_to_end()]
+    return sorted(found, key=lambda each: each[0])
+
+
+def own_settings(admin: Admin, topic: str) -> dict[str, str | None]:
+    return {each.name: each.value for each in admin.configs(topic) if each.source == "topic"}
+
+
+def state(admin: Admin) -> object:
+    """All topics with their settings and ends, internal ones too, and the ACLs."""
+    topics = admin.topics(internal=True)
+    partitions = [TopicPartition(x.name, each.index) for x in topics for each in x.partitions]
+    settings = [own_settings(admin, each.name) for each in topics]
+    return topics, settings, admin.offsets(partitions), acls.read(admin)
+
+
+class Script(Watcher):
+    """Calls a function after each step of the copy, which returns whether the copy has to end."""
+
+    def __init__(self, function: Callable[[Progress], object]) -> None:
+        self._function = function
+        self._wants_end = False
+        self.notes: list[str] = []
+
+    def note(self, problem: Problem) -> None:
+        self.notes.append(f"{problem.subject}: {problem.text}")
+
+    def copied(self, progress: Progress) -> None:
+        self._wants_end = self._wants_end or self._function(progress) is True
+
+    def wants_end(self) -> bool:
+        return self._wants_end
+
+
+class Interrupted(Watcher):
+    def wants_end(self) -> bool:
+        return True
+
+
+def copied(request: Request, watcher: Watcher | None = None) -> Result:
+    with Copy(Side(PROD, Target(cluster=PROD)), Side(LAPTOP, Target(cluster=LAPTOP)), request) as c:
+        return c.carry_out(watcher)
+
+
+def test_a_user_who_may_only_read_two_topics_copies_them_and_the_source_stays_as_it_is(
+    prod: Admin, laptop: Admin, tmp_path: Path
+) -> None:
+    one, two, secret = filled(prod), filled(prod), filled(prod)
+    ok("user", "add", "reader", "-c", PROD)
+    allow = ("--allow-principal", "User:reader", "--operation", "read")
+    ok("acl", "add", "-c", PROD, *allow, "--topic", one, "--topic", two)
+    file = tmp_path / "reader.properties"
+    file.write_text(ok("env", "-c", PROD, "--user", "reader", "--for", "java"))
+    before = state(prod), state(laptop)
+
+    ok("copy", "--from-config", str(file), "-c", LAPTOP, "--dry-run")
+    assert state(laptop) == before[1]
+    out = ok("copy", "--from-config", str(file), "-c", LAPTOP, "--acls")
+
+    assert "this user may not read its settings" in out
+    assert "the source hides them from this user" in out
+    assert [records(LAPTOP, x) for x in (one, two)] == [records(PROD, x) for x in (one, two)]
+    assert secret not in [each.name for each in laptop.topics()]
+    assert own_settings(laptop, one)["retention.ms"] == "-1"
+    assert state(prod) == before[0]
+
+
+def test_a_smaller_target_gets_records_groups_rights_and_at_last_the_settings(
+    prod: Admin, laptop: Admin
+) -> None:
+    """Old timestamps are not refused (mirrormaker2-msk-migration#26), and offsets of groups are
+    not missing (strimzi#9609)."""
+    limits = {"min.insync.replicas": "2"}
+    name = filled(prod, configs=limits)
+    write(PROD, name, range(6, 7), size=200_000)
+    prod.alter_configs(name, {"message.timestamp.before.max.ms": "9"})
+    tp = TopicPartition(name, 0)
+    prod.delete_records({tp: 1})
+    prod.commit("billing", {tp: 2})
+    ok("acl", "add", "-c", PROD, "--allow-principal", "User:bob", "--topic", name)
+
+    found = json.loads(ok("copy", *SIDES, name, "--acls", "-o", "json"))
+
+    assert "1 replica in place of 2" in found["plan"]["topics"][0]["notes"][0]
+    assert "bob" in found["plan"]["users_to_create"]
+    assert records(LAPTOP, name) == records(PROD, name)
+    assert laptop.committed("billing") == {tp: 1}
+    assert all(each in acls.read(laptop) for each in acls.read(prod))
+    lowered = {"min.insync.replicas": "1", "max.message.bytes": "1048588"}
+    assert own_settings(laptop, name) == own_settings(prod, name) | lowered
+
+
+def test_an_interrupted_copy_keeps_all_records_and_the_next_one_gives_the_settings(
+    prod: Admin, laptop: Admin
+) -> None:
+    name = filled(prod, configs={"cleanup.policy": "compact"})
+    assert not copied(Request([name], follow=True), Interrupted()).is_complete
+    assert own_settings(laptop, name).get("cleanup.policy") is None
+    assert own_settings(laptop, name)["retention.ms"] == "-1"
+    assert copied(Request([name])).differences == []
+    assert own_settings(laptop, name) == {
+        "cleanup.policy": "compact",
+        "max.message.bytes": "1048588",
+    }
+    assert records(LAPTOP, name) == records(PROD, name)
+
+
+def test_the_plan_warns_of_retention_that_deletes_the_copy_and_a_setting_keeps_it(
+    prod: Admin, laptop: Admin
+) -> None:
+    name = filled(prod)
+    prod.commit("all-read", {TopicPartition(name, 0): 3})
+    warning = "up to 4 records will be deleted right after the copy"
+    assert warning in ok("copy", *SIDES, name, "--last", "4", "-n", "-X", "retention.ms=1000")
+    assert warning not in ok("copy", *SIDES, name, "--last", "4", "-X", "retention.ms=-1")
+    assert own_settings(laptop, name)["retention.ms"] == "-1"
+    assert len(records(LAPTOP, name)) == 4
+    assert laptop.committed("all-read") == {}
+
+
+def test_other_records_and_more_partitions_are_refused_before_anything_is_written(
+    prod: Admin, laptop: Admin
+) -> None:
+    fewer, more, taken = filled(prod), filled(prod), filled(prod)
+    for name, count in ((fewer, 1), (more, 3), (taken, 2)):
+        laptop.create_topic(name, count)
+    write(LAPTOP, taken, range(1))
+    before = state(laptop)
+    done = kcluster("copy", "-c", PROD, "--to", LAPTOP, fewer, more, taken)
+    assert done.returncode == 1
+    assert "3 partitions in the target and 2 in the source" in done.stdout
+    assert f"topic delete {taken} -c {LAPTOP}\n" in done.stdout
+    assert f"-c {PROD}" not in done.stdout + done.stderr
+    assert state(laptop) == before
+    assert copied(Request([fewer])).differences == []
+    assert records(LAPTOP, fewer) == records(PROD, fewer)
+
+
+def test_the_same_cluster_is_refused_also_under_its_address(clusters: Any) -> None:
+    done = kcluster("copy", "-c", LAPTOP, "--to", clusters[1].bootstrap)
+    assert (done.returncode, "are the same cluster" in done.stderr) == (2, True)
+
+
+def test_a_record_that_is_too_large_stops_only_its_partition(prod: Admin, laptop: Admin) -> None:
+    name = filled(prod)
+    write(PROD, name, range(6, 7), size=5000)
+    done = kcluster("copy", *SIDES, name, "-X", "max.message.bytes=1000")
+    assert done.returncode == 11
+    assert f"✗ {name}-0" in done.stdout
+    assert f"✗ {name}-1" not in done.stdout
+    assert len(records(LAPTOP, name)) == 6
+    assert own_settings(laptop, name)["retention.ms"] == "-1"
+
+
+@pytest.mark.long
+def test_a_topic_that_is_deleted_meanwhile_stays_in_the_target(prod: Admin, laptop: Admin) -> None:
+    name, other = filled(prod), filled(prod)
+
+    def delete(progress: Progress) -> bool:
+        if progress.records == 12:
+            prod.delete_topics(name)
+            write(PROD, other, range(6, 8))
+        return progress.records == 12
+
+    result = copied(Request([name, other], follow=True), Script(delete))
+    assert {each.subject for each in result.differences} == {f"{name}-0"}
+    assert "the source does not have the topic" in result.differences[0].text
+    assert (len(records(LAPTOP, name)), len(records(LAPTOP, other))) == (6, 8)
+    assert own_settings(laptop, name)["retention.ms"] == "-1"
+
+
+def test_retention_that_overtakes_the_copy_is_named_and_the_copied_records_stay(
+    prod: Admin, laptop: Admin
+) -> None:
+    """It is not silent (kafka#23091)."""
+    name = filled(prod)
+    tp = TopicPartition(name, 0)
+    copied(Request([name]))
+    write(PROD, name, range(6, 12))
+    prod.delete_records({tp: 5})
+    result = copied(Request([name]))
+    assert {each.subject for each in result.differences} == {str(tp)}
+    assert [key for p, key, *_ in records(LAPTOP, name) if p == 0] == [b"0", b"2", b"4", b"10"]
+    assert own_settings(laptop, name)["retention.ms"] == "-1"
+
+
+def test_a_group_is_never_moved_back_nor_changed_while_it_has_members(
+    prod: Admin, laptop: Admin
+) -> None:
+    """Groups are not rewound after their programs have moved (redpanda-data/connect#3503)."""
+    name = filled(prod)
+    tp = TopicPartition(name, 0)
+    copied(Request([name]))
+    prod.commit("moved", {tp: 1})
+    laptop.commit("moved", {tp: 3})
+    prod.commit("active", {tp: 2})
+    with Consumer(cluster=LAPTOP, topics=name, group="active", auto_commit=False) as consumer:
+        next(iter(consumer))
+        result = copied(Request([name]))
+    assert [(each.name, each.offsets) for each in result.groups] == [("active", 0), ("moved", 0)]
+    assert laptop.committed("active").get(tp, 0) == 0
+    assert laptop.committed("moved") == {tp: 3}
+    assert result.differences == []
+
+
+def test_an_open_transaction_that_holds_back_records_is_a_difference_and_no_group_skips_them(
+    prod: Admin, laptop: Admin, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(partition, "TRANSACTION_WAIT_MS", 0)
+    name = filled(prod, count=1)
+    tp = TopicPartition(name, 0)
+    with Producer(cluster=PROD, transactional_id="slow") as producer, producer.transaction():
+        producer.send(name, b"open", partition=0)
+        producer.flush()
+        write(PROD, name, range(1, 3), partitions=1)
+        prod.commit("ahead", {tp: 3})
+        script = Script(lambda _: bool(script.notes))
+        result = copied(Request([name], follow=True), script)
+    [held_back, group] = result.differences
+    assert "before offset 1, where the transaction of slow is still open" in held_back.text
+    assert script.notes == [f"{tp}: {held_back.text}"]
+    assert (group.subject, laptop.committed("ahead")) == ("group ahead", {})
+    assert copied(Request([name])).differences == []
+    assert (len(records(LAPTOP, name)), laptop.committed("ahead")) == (4, {tp: 3})
+
+
+def test_a_key_that_compaction_has_deleted_between_two_runs_is_a_difference(prod: Admin) -> None:
+    eager = {"delete.retention.ms": "0", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
+    name = filled(prod, configs={"cleanup.policy": "compact"} | eager)
+    assert copied(Request([name])).differences == []
+    with Producer(cluster=PROD) as producer:
+        producer.send(name, None, key=b"0", partition=0)
+        producer.send(name, b"new", key=b"1", partition=1)
+        for _ in range(2):  # The first compaction only marks the tombstone.
+            producer.flush()
+            for index in range(2):
+                producer.send(name, b"", key=b"next segment", partition=index)
+            producer.flush()
+            ok("topic", "cleanup", name, "-c", PROD)
+    assert b"0" not in [key for _, key, *_ in records(PROD, name)]
+    [difference] = copied(Request([name])).differences
+    assert (difference.subject, "1 key that the source has deleted" in difference.text) == (
+        f"{name}-0",
+        True,
+    )
+
+
+def test_masks_that_miss_their_field_or_topic_are_refused_before_anything_is_written(
+    prod: Admin, laptop: Admin, tmp_path: Path
+) -> None:
+    prod.create_topic("orders", 2, 2)
+    with Producer(cluster=PROD) as producer:
+        producer.send("orders", b'{"customer": {"email": "ann@private.org"}}', partition=1)
+    before, file = state(laptop), tmp_path / "mask.toml"
+
+    def copy(rules: str, *options: str) -> Any:
+        file.write_text(rules)
+        return kcluster("copy", *SIDES, "orders", "--mask", str(file), *options)
+
+    done = copy('[orders]\nvalue.customer.mail = "email"', "--dry-run")
+    assert (done.returncode, "similar field value.customer.email" in done.stdout) == (1, True)
+    done = copy('[order]\nvalue.customer.email = "email"')
+    assert (done.returncode, "similar topic orders" in done.stdout) == (1, True)
+    optional = '[orders]\nvalue.customer.email = "email"\nvalue.customer.fax = "digits"'
+    assert copy(optional, "--strict").returncode == 1
+    assert state(laptop) == before
+    done = copy(optional, "-o", "json")
+    assert (done.returncode, 'warning: orders: value.customer.fax = "' in done.stderr) == (0, True)
+    [(_, _, value, _)] = records(LAPTOP, "orders")
+    assert value and b"@example.com" in value
+
+
+@pytest.mark.parametrize("is_strict", [False, True])
+def test_a_new_topic_without_rules_is_called_unmasked_or_is_refused(
+    own_cluster: Callable[..., LiveCluster],
+    laptop: Admin,
+    monkeypatch: pytest.MonkeyPatch,
+    tmp_path: Path,
+    is_strict: bool,
+) -> None:
+    monkeypatch.setattr(run, "SYNC_S", 0)
+    source, first, new = own_cluster("copy-masked", brokers=1), f"a{is_strict}", f"b{is_strict}"
+    write(source.name, source.topic(first, partitions=2), range(2))
+    (file := tmp_path / "mask.toml").write_text(f'[{first}]\nkey = "digits"')
+    script = Script(lambda _: any(each.startswith(new) for each in script.notes))
+    sides = (Side(name, Target(cluster=name)) for name in (source.name, LAPTOP))
+    request = Request(mask=file, follow=True, strict=is_strict)
+    with Copy(next(sides), next(sides), request) as copy:
+        source.topic(new)
+        result = copy.carry_out(script)
+    assert all("unmasked" in each for each in script.notes if each.startswith(new))
+    assert (new in [each.name for each in laptop.topics()]) != is_strict
+    [told] = result.differences if is_strict else result.notes
+    assert (told.subject, "unmasked" in told.text) == (new, True)
+
+
+def test_a_registry_that_does_not_answer_holds_up_no_record(
+    prod: Admin, laptop: Admin, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(run, "SYNC_S", 0.01)
+    name, one, other = filled(prod), Direct(), Direct()
+    other.url = "http://other.invalid"
+    asked, answers, ask = threading.Event(), threading.Event(), one.ask
+
+    def slow(*arguments: Any) -> Any:
+        asked.set()
+        assert answers.wait(60)
+        return ask(*arguments)
+
+    def step(progress: Progress) -> bool:
+        if not asked.is_set():
+            monkeypatch.setattr(one, "ask", slow)
+            assert asked.wait(60)
+            write(PROD, name, range(6, 8))
+        if progress.records == 8 and not answers.is_set():
+            answers.set()
+            one.add(f"{name}-value", "long")
+        return answers.is_set() and bool(other.subjects())
+
+    sides = Side(PROD, Target(cluster=PROD), one), Side(LAPTOP, Target(cluster=LAPTOP), other)
+    with Copy(*sides, Request([name], follow=True)) as copy:
+        assert copy.carry_out(Script(step)).differences == []
+    one.add(f"{name}-key", "long")
+    with Copy(*sides, Request([name], schemas=False)) as copy:
+        assert copy.carry_out().differences == []
+    assert other.subjects() == [f"{name}-value"]
+
+
+def test_the_plan_names_the_share_groups_that_it_leaves_out(prod: Admin) -> None:
+    name, other = filled(prod), filled(prod)
+    prod.commit("workers", {TopicPartition(name, 0): 1}, share=True)
+    prod.commit("unrelated", {TopicPartition(other, 0): 1}, share=True)
+    printed = ok("copy", *SIDES, name, "--dry-run", "-o", "json")
+    assert "not copied: workers. " in printed
+    for group in ("workers", "unrelated"):
+        prod.delete_group(group)
+
+
+def test_a_copy_follows_new_records_partitions_topics_and_offsets(
+    own_cluster: Callable[..., LiveCluster], laptop: Admin, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """New partitions are copied (kafka-dev#91)."""
+    monkeypatch.setattr(run, "SYNC_S", 0)
+    source = own_cluster("copy-growing", brokers=1, options={"offsets.topic.num.partitions": "1"})
+    source.topic("grows", partitions=2)
+    write(source.name, "grows", range(2))
+    tp, has_grown = TopicPartition("grows", 2), []
+
+    def grow(progress: Progress) -> bool:
+        if progress.records == 2 and not has_grown:
+            has_grown.append(True)
+            with Admin(cluster=source.name) as admin:
+                admin.add_partitions("grows", 3)
+                write(source.name, "grows", range(3, 6), partitions=3)
+                write(source.name, source.topic("late", partitions=2), range(2))
+                admin.commit("follower", {tp: 1})
+        return progress.records == 7 and laptop.committed("follower") == {tp: 1}
+
+    sides = (Side(name, Target(cluster=name)) for name in (source.name, LAPTOP))
+    with Copy(next(sides), next(sides), Request(follow=True)) as copy:
+        result = copy.carry_out(Script(grow))
+    assert (result.is_complete, result.differences) == (True, [])
+    assert all(records(LAPTOP, x) == records(source.name, x) for x in ("grows", "late"))
+
+
+@pytest.mark.long
+def test_registries_are_found_and_an_id_that_is_taken_is_refused_before_anything_is_written(
+    own_cluster: Callable[..., LiveCluster],
+) -> None:
+    names = ["copy-schemas", "copy-taken", "copy-free"]
+    source, *_ = [own_cluster(name, brokers=1, has_registry=True) for name in names]
+    source.topic("orders")
+    one, taken, free = [local_registry(name) for name in names]
+    assert one and taken and free
+    one.register("orders-value", Entry('"string"'))
+    taken.register("other-value", Entry('"int"'))
+    saved = saved_file("copy-saved")
+    saved.parent.mkdir(exist_ok=True)
+    saved.write_text(json.dumps({"bootstrap": source.bootstrap, "registry": one.url}))
+
+    done = kcluster("copy", "--from", "copy-saved", "--to", "copy-taken")
+    assert (done.returncode, "belongs to another schema" in done.stdout) == (1, True)
+    assert taken.subjects() == ["other-value"]
+    assert "orders" not in ok("topic", "ls", "-c", "copy-taken")
+    ok("copy", "--from", "copy-saved", "--to", "copy-free")
+    assert free.version("orders-value") == one.version("orders-value")
+    ok("forget", "-c", "copy-saved")
+    for each in (one, taken, free):
+        each.close()
+
+
+def test_a_cluster_of_a_program_copies_in_both_directions_and_raises_what_is_wrong(
+    prod: Admin, laptop: Admin
+) -> None:
+    topic = filled(prod)
+    with Cluster(1, {"offsets.topic.num.partitions": 1}) as cluster:
+        assert cluster.copy(topic, source=PROD, dry_run=True).result is None
+        report = cluster.copy(topic, source=PROD, keys=["1", b"2"], config={"retention.ms": -1})
+        assert report.result and report.result.records == 2
+        with pytest.raises(UsageError, match="nothing was copied"):
+            cluster.copy(topic, source=PROD, last=1)
+        assert cluster.copy(topic, source=PROD, last=1, check=False).plan.refusals
+        with pytest.raises(UsageError, match="before it had caught up"):
+            cluster.copy(topic, target=LAPTOP, follow_until=lambda: True)
+        for same in (cluster, cluster.bootstrap):
+            with pytest.raises(UsageError, match="the same cluster"):
+                cluster.copy(topic, source=same)
+        with AsyncCluster.of(cluster) as later:
+            asyncio.run(later.copy([topic], target=LAPTOP))
+        assert records(LAPTOP, topic) == records(cluster.name, topic)
+        laptop.delete_records({TopicPartition(topic, 0): 1})
+        with pytest.raises(CheckFailed):
+            cluster.copy(topic, target=LAPTOP)
+        wrong: dict[str, Any]
+        for wrong in ({"target": LAPTOP}, {"last": 0}, {"sample": 5}, {"since": 5}):
+            with pytest.raises(ArgumentError):
+                cluster.copy(topic, source=PROD, **wrong)

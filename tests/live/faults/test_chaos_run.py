@@ -1,0 +1,74 @@
+"""`kcluster chaos run`: a scenario breaks a cluster, while a load and a program use it."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support.commands import kcluster
+
+pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
+
+PROGRAM = """
+import os, time
+from kcluster.client import Producer
+with Producer(os.environ["KAFKA_BOOTSTRAP_SERVERS"]) as producer:
+    for number in range(20):
+        producer.send("theirs", str(number))
+        time.sleep(0.05)
+raise SystemExit(3)
+"""
+STEPS = """
+[load]
+rate = 500
+
+[[steps]]
+at = "0.2s"
+run = ["kill-broker {leader} --restart-after 200ms", "fault link {random}-all --delay 5ms"]
+"""
+
+
+def test_a_program_runs_while_a_scenario_breaks_its_cluster(
+    tmp_path: Path, live_home: object
+) -> None:
+    scenario = tmp_path / "mine.toml"
+    scenario.write_text(STEPS)
+    program = shlex.join([sys.executable, "-c", PROGRAM])
+    done = kcluster("chaos", "run", str(scenario), "-o", "json", "--", "sh", "-c", program)
+    assert done.returncode == 3, done.stderr
+    report = json.loads(done.stdout)
+    assert (report["verdict"], report["lost"], report["load"]["topic"]) == (
+        "ok", 0, "kcluster-chaos",
+    )  # fmt: skip
+    assert report["acknowledged"] > 100
+    [note] = [note for note in report["notes"] if "theirs" in note]
+    assert "all replicas are equal" in note
+    assert report["program_exit_code"] == 3
+
+
+@pytest.mark.long
+def test_a_program_that_ends_before_the_first_fault_does_not_pass(live_home: object) -> None:
+    done = kcluster("chaos", "run", "kill-leader", "--min-faults", "1", "--", "true")
+    first = "warning: no fault struck while the program ran, but --min-faults is 1\n"
+    assert done.returncode == 10 and done.stdout.startswith(first), done.stderr
+    assert kcluster("chaos", "report").stdout.startswith(first)
+
+
+@pytest.mark.long
+def test_heals_failed_steps_and_the_restart_after_a_fault_do_not_count(
+    tmp_path: Path, live_home: object
+) -> None:
+    scenario = tmp_path / "mine.toml"
+    commands = [
+        "kill-broker 9", "fault disk {leader} --error EIO", "status", "heal", "topic create last",
+    ]  # fmt: skip
+    scenario.write_text(f'[[steps]]\nwhen = "the load is writing"\nrun = {json.dumps(commands)}')
+    describe = shlex.join([sys.executable, "-m", "kcluster.cli.main", "topic", "describe", "last"])
+    program = f"until {describe} >/dev/null 2>&1; do :; done"
+    done = kcluster("chaos", "run", str(scenario), "--min-faults", "1", "--", "sh", "-c", program)
+    assert done.returncode == 0, done.stderr
+    assert done.stdout.startswith("1 fault struck while the program ran\n")

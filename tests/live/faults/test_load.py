@@ -1,0 +1,379 @@
+from __future__ import annotations
+
+import contextlib
+import json
+import random
+from collections import Counter
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from kcluster.basics.model import COORDINATOR
+from kcluster.cli.reports.verdict import exit_code
+from kcluster.errors import UsageError
+from kcluster.observe.process_history import UNKNOWN
+from kcluster.tools.chaos.judges.transactions import ABORTED
+from kcluster.tools.chaos.load.ledger import OK
+from kcluster.tools.chaos.load.load import Load
+from kcluster.tools.chaos.load.published import loads_of
+from kcluster.tools.chaos.reports.report import Report
+from kcluster.wire.records.batches import Record, batches, build_batch, read_records
+from tests.support import commands
+from tests.support.live import killing, planted
+from tests.support.live.clusters import LiveCluster
+from tests.support.live.load_faults import (
+    await_acknowledgements,
+    kill_any,
+    kill_with_followers_asleep,
+)
+from tests.support.live.loads import load
+
+pytestmark = [pytest.mark.live, pytest.mark.timeout(240)]
+
+Change = Callable[[list[Record]], list[Record]]
+
+
+def written(cluster: LiveCluster, topic: str) -> Load:
+    """A load that is over, and not judged yet."""
+    made = load(cluster, topic, partitions=1, readers=0)
+    made.finish()
+    return made
+
+
+@contextlib.contextmanager
+def altered(load: Load, cluster: LiveCluster, brokers: list[int], change: Change) -> Iterator[None]:
+    """A batch of partition 0 holds other records on these brokers, under a CRC that holds;
+    afterwards it is as it was, since brokers run on these files. It is the first batch with several
+    records from the fourth on."""
+    before: dict[Path, bytes] = {}
+    try:
+        for broker in brokers:
+            directory = cluster.directory / f"broker-{broker}" / f"{load.plan.topic}-0"
+            [path] = directory.glob("*.log")
+            before[path] = content = path.read_bytes()
+            position, header = next(
+                each for each in list(batches(content))[3:] if each[1].record_count > 1
+            )
+            other = build_batch(
+                change(read_records(content, position)),
+                base_offset=header.base_offset,
+                leader_epoch=header.leader_epoch,
+                producer_id=header.producer_id,
+                producer_epoch=header.producer_epoch,
+                base_sequence=header.base_sequence,
+            )
+            assert len(other) == header.size
+            path.write_bytes(content[:position] + other + content[position + header.size :])
+        yield
+    finally:
+        for path, content in before.items():
+            path.write_bytes(content)
+
+
+def found(report: Report) -> dict[str, int]:
+    return {name: anomaly.count for name, anomaly in report.anomalies.items()}
+
+
+def kcluster(*arguments: str) -> tuple[int, str]:
+    done = commands.kcluster(*arguments)
+    return done.returncode, done.stdout
+
+
+# --- nothing wrong --------------------------------------------------------------------------
+
+
+def test_a_load_on_a_sound_cluster_finds_everything_on_every_replica(cluster: LiveCluster) -> None:
+    code, text = kcluster(
+        "load", "-c", cluster.name, "-t", "load-sound", "--duration", "2s", "--rate", "2000",
+        "--producers", "2", "-g", "load-readers", "-o", "json",
+    )  # fmt: skip
+    report = json.loads(text)
+    assert (code, report["schema"], report["verdict"], report["anomalies"]) == (0, 1, "ok", {})
+    assert report["acknowledged"] == report["sent"] > 2000
+    assert (report["unknown"], report["lost"], report["notes"]) == (0, 0, [])
+    assert report["polled"] >= report["sent"]
+    assert 0 < report["p50_ms"] <= report["p99_ms"]
+    assert len(report["replicas"]) == 18
+    assert report["faults_struck"] == 0 and "while the load ran" in report["warning"]
+    for partition in range(6):
+        ends = {
+            (replica["records"], replica["end_offset"])
+            for replica in report["replicas"]
+            if replica["partition"] == partition
+        }
+        assert len(ends) == 1, ends
+    scanned = sum(replica["records"] for replica in report["replicas"])
+    assert scanned == 3 * report["sent"]
+    assert sum(report["course"]["samples"]["acknowledged"]) == report["sent"]
+    published = loads_of(cluster.name)[-1]
+    assert published.command.startswith("kcluster load --topic load-sound")
+    assert published.verdict is not None
+    assert published.verdict.acknowledged == report["acknowledged"]
+
+    shown = kcluster("chaos", "report", "-c", cluster.name, "-o", "json")
+    assert shown == (0, text)
+    code, text = kcluster("chaos", "report", "-c", cluster.name)
+    assert "every acknowledged record is there once, and in order" in text
+    assert "--producers 2" in text.splitlines()[-1]
+
+
+def test_by_address_replicas_are_read_from_their_own_brokers(
+    cluster: LiveCluster, topic: str
+) -> None:
+    code, text = kcluster(
+        "load", "-b", cluster.bootstrap, "-t", topic, "--duration", "1s", "-o", "json"
+    )
+    report = json.loads(text)
+    assert (code, report["verdict"]) == (0, "ok")
+    per_partition = Counter(replica["partition"] for replica in report["replicas"])
+    assert set(per_partition.values()) == {3}
+    assert all(replica["records"] > 0 for replica in report["replicas"])
+    assert report["notes"] == []
+
+
+@pytest.mark.parametrize("more", [(), pytest.param(("--transactions",), marks=pytest.mark.long)])
+def test_a_share_group_accepts_each_record_or_archives_it(
+    cluster: LiveCluster, topic: str, more: tuple[str, ...]
+) -> None:
+    code, text = kcluster(
+        "load", "-c", cluster.name, "-t", topic, "--share", "--duration", "500ms", "-p", "1", *more,
+        "-o", "json",
+    )  # fmt: skip
+    report = json.loads(text)
+    share = report["share"]
+    assert (code, report["anomalies"], report["notes"]) == (0, {}, [])
+    assert share["accepted"] + share["archived"] == report["acknowledged"]
+    assert share["archived"] > 0 or more  # that record may be in an aborted transaction
+    assert report["load"]["group"] not in kcluster("group", "ls", "-c", cluster.name)[1]
+
+
+def test_with_acks_0_nothing_is_acknowledged(cluster: LiveCluster, topic: str) -> None:
+    code, text = kcluster(
+        "load", "-c", cluster.name, "-t", topic, "--duration", "1s", "--acks", "0", "-o", "json"
+    )
+    report = json.loads(text)
+    assert (code, report["verdict"], report["acknowledged"], report["p50_ms"]) == (0, "ok", 0, None)
+    assert report["unknown"] == report["sent"] == report["unknown_written"] + report["sent"] > 500
+    assert {replica["records"] for replica in report["replicas"]} == {report["sent"]}
+
+
+# --- something planted ----------------------------------------------------------------------
+
+
+def test_a_loss_that_was_planted_in_every_replica_is_found(
+    cluster: LiveCluster, topic: str
+) -> None:
+    made = written(cluster, topic)
+
+    def lose(records: list[Record]) -> list[Record]:
+        records[0].value = b"-" * len(records[0].value or b"")
+        return records
+
+    with altered(made, cluster, [1, 2, 3], lose):
+        report = made.judge()
+    assert (report.verdict, exit_code(report), report.lost) == ("violated", 11, 1)
+    assert found(report) == {"lost-write": 1}
+    assert "on brokers 1, 2, 3" in report.anomalies["lost-write"].examples[0]
+    assert made.judge().verdict == "ok"
+
+
+def test_divergence_that_was_planted_in_one_replica_is_found(
+    cluster: LiveCluster, topic: str
+) -> None:
+    made = written(cluster, topic)
+
+    def diverge(records: list[Record]) -> list[Record]:
+        records[0].timestamp += 1
+        return [*records[:1], *records[1:]]
+
+    with altered(made, cluster, [2], diverge):
+        report = made.judge()
+    assert (report.verdict, found(report)) == ("violated", {"diverged-logs": 1})
+    assert "brokers 1 and 2" in report.anomalies["diverged-logs"].examples[0]
+    assert made.judge().verdict == "ok"
+
+
+def test_a_replica_that_was_cut_short_is_found(cluster: LiveCluster, topic: str) -> None:
+    made = written(cluster, topic)
+    [path] = (cluster.directory / "broker-3" / f"{topic}-0").glob("*.log")
+    content = path.read_bytes()
+    *_, (last, header) = batches(content)
+    try:
+        with path.open("r+b") as file:
+            file.truncate(last)
+        report = made.judge()
+    finally:
+        path.write_bytes(content)
+    assert (report.verdict, exit_code(report)) == ("violated", 11)
+    assert report.lost == header.record_count
+    assert found(report) == {"lost-write": report.lost, "diverged-logs": 1}
+    assert "on broker 3" in report.anomalies["lost-write"].examples[0]
+
+
+def test_a_duplicate_that_was_planted_is_found(cluster: LiveCluster, topic: str) -> None:
+    made = written(cluster, topic)
+    first = made.workload.value(0, 0)
+
+    def repeat(records: list[Record]) -> list[Record]:
+        records[0].value = first
+        return records
+
+    with altered(made, cluster, [1, 2, 3], repeat):
+        report = made.judge()
+    assert (report.verdict, report.duplicated) == ("violated", 1)
+    assert found(report) == {"duplicate": 1, "lost-write": 1}
+
+
+def test_a_reordering_that_was_planted_is_found(cluster: LiveCluster, topic: str) -> None:
+    made = written(cluster, topic)
+    swapped: list[int] = []
+
+    def swap(records: list[Record]) -> list[Record]:
+        one, other = records[0], records[-1]
+        one.value, other.value = other.value, one.value
+        swapped.append(len(records))
+        return records
+
+    with altered(made, cluster, [1, 2, 3], swap):
+        report = made.judge()
+    assert swapped[0] > 1
+    assert (report.verdict, report.lost) == ("violated", 0)
+    assert report.reordered == swapped[0] - 1
+    # They do not stand where they were acknowledged, either.
+    assert found(report) == {"reordering": report.reordered, "inconsistent-offsets": 2}
+
+
+def test_transactions_are_committed_in_full_while_brokers_are_killed(
+    cluster: LiveCluster, topic: str
+) -> None:
+    """TXN-1, TXN-4. Afterwards, the history is changed, so that one outcome is wrong."""
+    made = load(cluster, topic, partitions=3, producers=2, has_transactions=True)
+    for broker in (1, 2, 3):
+        cluster.kill(broker)
+        await_acknowledgements(made, 200)
+        cluster.heal()
+    made.finish()
+    report = made.judge()
+    assert (report.verdict, report.anomalies, report.notes) == ("ok", {}, [])
+    assert report.transactions is not None
+    assert report.transactions.committed > 0 and report.transactions.aborted > 0
+    assert report.unknown_written > 0, "no aborted record was written"
+
+    outcomes = made._histories[0].outcomes
+    outcomes[outcomes.index(OK)] = ABORTED
+    report = made.judge()
+    assert (report.verdict, exit_code(report)) == ("violated", 11)
+    assert set(found(report)) == {"aborted-read"}
+
+
+def test_bugs_of_the_brokers_are_found(own_cluster: Callable[..., LiveCluster]) -> None:
+    """A loss, a duplicate, a reordering and a divergence, each in a partition of its own."""
+    cluster = own_cluster("planted", module="tests.support.live.planted")
+    made = load(cluster, planted.PLANTED, partitions=4)
+    while any(len(seen.tokens) < 2 * planted.BEGIN for seen in made._seen):
+        await_acknowledgements(made, 100)
+    made.finish()
+    report = made.judge()
+    assert (report.verdict, exit_code(report)) == ("violated", 11)
+    assert report.lost > 1 and report.duplicated > 1 and report.reordered > 0
+    assert {(each.anomaly, each.partition) for each in report.findings} == {
+        ("lost-write", planted.LOSS),
+        ("duplicate", planted.DUPLICATE),
+        ("reordering", planted.REORDER),
+        ("inconsistent-offsets", planted.REORDER),  # two records are not where they were told
+        ("diverged-logs", planted.DIVERGENCE),
+    }
+    assert {tuple(each.causes) for each in report.findings} == {(UNKNOWN,)}
+
+
+# --- something broken -----------------------------------------------------------------------
+
+
+def test_acks_all_loses_nothing_while_any_process_is_killed(
+    cluster: LiveCluster, topic: str
+) -> None:
+    made = load(cluster, topic, partitions=6, producers=2)
+    chance = random.Random(5)
+    killed: Counter[int] = Counter()
+    while killed.total() < 8 or COORDINATOR not in killed:
+        await_acknowledgements(made, chance.randint(100, 1000))
+        with contextlib.suppress(UsageError):  # it has just been killed
+            victim = kill_any(cluster.control, chance)
+            if victim is not None:
+                killed[victim] += 1
+    cluster.wait_healthy()
+    await_acknowledgements(made, 500)
+    made.finish()
+    report = made.judge()
+    assert report.verdict == "ok", report
+    assert (report.lost, report.duplicated, report.reordered) == (0, 0, 0)
+    assert report.acknowledged > 1000
+    assert report.longest_gap_ms is not None
+    assert all(replica.is_in_sync for replica in report.replicas)
+
+
+def test_acks_1_loses_what_only_a_killed_leader_had(cluster: LiveCluster, topic: str) -> None:
+    made = load(cluster, topic, acks=1, rate=4000.0, size=1000)
+    killed = kill_with_followers_asleep(cluster.control, cluster.bootstrap, topic)
+    killing.await_in_sync(cluster.bootstrap, topic, 3)
+    await_acknowledgements(made, 500)
+    made.finish()
+    report = made.judge()
+    assert killed > 0
+    assert (report.verdict, exit_code(report)) == ("lost", 11)
+    assert report.lost > 100
+    assert found(report) == {"lost-write": report.lost}
+    assert not report.anomalies["lost-write"].is_promised
+    [finding] = report.findings
+    election, fencing, signal = finding.causes
+    assert election.endswith("; the producer used acks=1")
+    assert f"with a log that ended at offset {finding.first_offset}" in election
+    assert fencing.startswith(f"broker {killed} was fenced ")
+    assert signal == "SIGKILL by kill-broker"
+
+
+def test_an_unclean_election_loses_records_and_is_named(cluster: LiveCluster) -> None:
+    configs = {"unclean.leader.election.enable": "true", "min.insync.replicas": "1"}
+    topic = cluster.topic(configs=configs)
+    made = load(cluster, topic)
+    leader = cluster.leader(topic)
+    others = [broker for broker in (1, 2, 3) if broker != leader]
+    cluster.kill(*others)
+    await_acknowledgements(made, 500)
+    cluster.kill(leader)
+    cluster.start(*others)
+    cluster.wait(lambda _: cluster.leader(topic) in others, "an unclean election")
+    cluster.heal()
+    made.finish()
+    report = made.judge()
+    assert (report.verdict, exit_code(report)) == ("lost", 11)
+    assert not any(anomaly.is_promised for anomaly in report.anomalies.values()), report.anomalies
+    for finding in report.findings:
+        assert "was elected without being in sync (epoch 0 to 2)" in finding.causes[0]
+        assert finding.causes[-1] == "SIGKILL by kill-broker"
+
+
+def test_a_load_whose_whole_cluster_dies_is_judged_by_what_it_left(
+    cluster: LiveCluster, topic: str
+) -> None:
+    made = load(cluster, topic, settle_s=0.5)
+    cluster.kill(0, 1, 2, 3)
+    made.finish()
+    report = made.judge()
+    assert (report.verdict, exit_code(report)) == ("incomplete", 10), report
+    assert "no broker could be reached in 0.5 s" in report.notes
+    assert report.unknown > 0
+    assert [replica.is_in_sync for replica in report.replicas] == [False] * 3
+
+
+def test_a_replica_that_stays_away_is_said(cluster: LiveCluster, topic: str) -> None:
+    made = load(cluster, topic, settle_s=0.2)
+    cluster.kill(3)
+    killing.await_isr(cluster.bootstrap, topic, {1, 2})
+    await_acknowledgements(made, 500)
+    made.finish()
+    report = made.judge()
+    assert (report.verdict, exit_code(report), report.lost) == ("incomplete", 10, 0)
+    assert any("ISR [1, 2] of [1, 2, 3]" in note for note in report.notes), report.notes
+    assert [replica.is_in_sync for replica in report.replicas] == [True, True, False]

@@ -1,0 +1,77 @@
+"""ShareConsumer and `kcluster consume --share` with real brokers."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+
+import pytest
+
+from kcluster.basics.model import TopicPartition
+from kcluster.client import Acknowledged, Admin, AsyncShareConsumer, Producer, ShareConsumer
+from tests.support.commands import kcluster
+from tests.support.live.clusters import LiveCluster
+
+pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
+
+WAIT_MS = 30_000
+
+
+@pytest.fixture
+def jobs(cluster: LiveCluster, topic: str) -> str:
+    """A topic with four records. The group of the same name begins at the start."""
+    with Producer(cluster.bootstrap) as producer, Admin(cluster.bootstrap) as admin:
+        admin.alter_configs(topic, {"share.auto.offset.reset": "earliest"}, kind="group")
+        for number in range(4):
+            producer.send(topic, str(number))
+    return topic
+
+
+def test_only_finished_records_are_accepted(cluster: LiveCluster, jobs: str) -> None:
+    def fail_at_the_second() -> None:
+        with ShareConsumer(cluster.bootstrap, jobs, group=jobs) as consumer:
+            for record in consumer:
+                if record.offset == 1:
+                    raise LookupError
+
+    with pytest.raises(LookupError):
+        fail_at_the_second()
+    results: list[Acknowledged] = []
+    with ShareConsumer(
+        cluster="live", topics=jobs, group=jobs, max_records=1, on_acknowledged=results.append
+    ) as consumer:
+        [record] = consumer.poll(WAIT_MS)
+        assert (record.offset, record.delivery_count) == (1, 2)
+        assert consumer.commit() == {TopicPartition(jobs, 0): None}
+        assert next(iter(consumer)).offset == 2
+    assert [(each.first_offset, each.type.name, each.error) for each in results] == [
+        (1, "ACCEPT", None), (2, "RELEASE", None),
+    ]  # fmt: skip
+
+
+def test_renewed_and_released_records_come_again(cluster: LiveCluster, jobs: str) -> None:
+    async def work() -> list[tuple[int, int]]:
+        seen = []
+        async with AsyncShareConsumer(
+            cluster.bootstrap, jobs, group=jobs, acknowledgement="explicit"
+        ) as consumer:
+            actions = [consumer.accept, consumer.reject, consumer.release, consumer.renew]
+            async for record in consumer:
+                seen.append((record.offset, record.delivery_count))
+                (actions.pop(0) if actions else consumer.accept)(record)
+                if len(seen) == 6:
+                    break
+        return seen
+
+    assert asyncio.run(work()) == [(0, 1), (1, 1), (2, 1), (3, 1), (3, 1), (2, 2)]
+
+
+def test_the_command_acquires_only_what_it_prints(cluster: LiveCluster, topic: str) -> None:
+    with Producer(cluster.bootstrap) as producer:
+        for number in range(3):
+            producer.send(topic, str(number))
+    command = ("consume", topic, "-c", "live", "--share", topic)
+    done = kcluster(*command, "--from", "start", "-n", "1", "--ack", "release", "-f", "%o %d")
+    assert (done.returncode, done.stdout) == (0, "0 1"), done.stderr
+    lines = map(json.loads, kcluster(*command, "-n", "3", "-o", "jsonl").stdout.splitlines())
+    assert [(each["offset"], each["delivery_count"]) for each in lines] == [(0, 2), (1, 1), (2, 1)]

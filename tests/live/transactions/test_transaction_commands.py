@@ -1,0 +1,125 @@
+"""`kcluster transaction ls|describe|abort` as a person types them."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from typing import Any
+
+import pytest
+
+from kcluster.basics.model import TopicPartition
+from kcluster.client import Admin, Producer
+from kcluster.observe.held_back_texts import held_back_texts
+from kcluster.observe.snapshot import ClusterSnapshot
+from tests.support.commands import kcluster
+from tests.support.live.clusters import LiveCluster
+from tests.support.live.command_line import KCLUSTER, ok
+from tests.support.live.hanging import write_hanging_transaction
+from tests.support.live.transactional_clients import ConfluentKafka, Fenced
+
+pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
+
+
+def test_an_open_transaction_is_explained_and_aborted(cluster: LiveCluster) -> None:
+    topic = cluster.topic(partitions=2)
+    producer = ConfluentKafka(cluster.bootstrap, topic)
+    producer.begin(topic, [b"1", b"2"])
+    listed: dict[str, Any] = json.loads(
+        ok("transaction", "ls", "-b", cluster.bootstrap, "-o", "json")
+    )
+    assert listed["hanging"] == []
+    [found] = [each for each in listed["transactions"] if each["transactional_id"] == topic]
+    assert found["state"] == "Ongoing" and found["open_ms"] >= 0
+    assert found["partitions"] == [{"topic": topic, "partition": index} for index in (0, 1)]
+
+    line, abort, _, row = ok("transaction", "describe", f"{topic}-1", "-c", "live").splitlines()
+    assert line.startswith(f"{topic}-1: the last stable offset has been 0 for ")
+    assert line.endswith(f"because of transactional id {topic}; the high watermark is 2")
+    assert abort == f"  to end it: kcluster transaction abort -c live {topic}"
+    assert row.split()[:5] == [topic, "1", "0", topic, "Ongoing"]
+
+    assert ok("why", f"{topic}-1", "-c", "live").splitlines()[-1] == abort
+
+    def named(status: ClusterSnapshot) -> list[str]:
+        return [each for each in held_back_texts(status) if topic in each]
+
+    [text] = named(cluster.wait(lambda it: bool(named(it)), "the status names it"))
+    assert "the last stable offset of 2 partitions has stood still" in text
+
+    reading = subprocess.Popen(
+        [*KCLUSTER, "consume", topic, "-c", "live", "--from", "start", "--isolation-level",
+         "read_committed"], stderr=subprocess.PIPE, text=True,
+    )  # fmt: skip
+    try:
+        assert reading.stderr is not None
+        notes = [reading.stderr.readline() for _ in range(2)]
+    finally:
+        reading.kill()
+        reading.communicate()
+    assert notes[0] == "waiting for new records\n"
+    assert notes[1].endswith("after their commit: kcluster transaction ls -c live\n")
+
+    words = ("transaction", "abort", topic, "-c", "live")
+    refused = kcluster(*words)
+    assert (refused.returncode, refused.stderr.splitlines()[0]) == (1, "error: nothing was aborted")
+    ok(*words, "--confirm", topic)
+    assert "no transaction is open" in ok("transaction", "describe", f"{topic}-1", "-c", "live")
+    with pytest.raises(Fenced):
+        producer.end(commits=True)
+    assert f"{topic} aborted and its producer fenced" in ok(
+        "events", "--type", "transaction", "-c", "live"
+    )
+
+
+def test_a_hanging_transaction_is_found_and_ended(cluster: LiveCluster) -> None:
+    tp = TopicPartition(cluster.topic(), 0)
+    id = write_hanging_transaction(cluster, tp)
+    with Admin(cluster.bootstrap) as admin:
+        [found] = admin.open_transactions([tp])
+        assert (found.producer_id, found.first_offset, found.transaction) == (id, 0, None)
+
+    listed = kcluster("transaction", "ls", "-c", "live")
+    command = f"kcluster transaction abort -c live {tp} --offset 0"
+    assert f"{tp} has a hanging transaction; to end it: {command}" in listed.stderr
+    ok(*command.split()[1:], "--confirm", str(tp))
+    assert "no transaction is open" in ok("transaction", "describe", str(tp), "-c", "live")
+
+
+def test_a_transaction_is_described_after_one_of_its_topics_was_deleted(
+    cluster: LiveCluster,
+) -> None:
+    deleted, kept = sorted((cluster.topic(), cluster.topic()))
+    with (
+        Producer(cluster=cluster.name, transactional_id=kept) as producer,
+        Admin(cluster=cluster.name) as admin,
+        producer.transaction() as transaction,
+    ):
+        producer.send(deleted, b"1")
+        producer.send(kept, b"1")
+        producer.flush()
+        admin.delete_topics(deleted)
+        _, first, second, *_ = ok("transaction", "describe", kept, "-c", "live").splitlines()
+        transaction.abort()
+    assert first == f"{deleted}-0: it has no leader, or its topic was deleted"
+    assert second.startswith(f"{kept}-0: the last stable offset has been 0 for ")
+
+
+def test_a_topic_stands_for_its_partitions(cluster: LiveCluster) -> None:
+    topic = cluster.topic(partitions=2)
+    lines = ok("transaction", "describe", topic, "-c", "live").splitlines()
+    assert [line.partition(":")[0] for line in lines] == [f"{topic}-0", f"{topic}-1"]
+    for words, why in (
+        (("describe", f"{topic}-2"), f"there is no partition {topic}-2"),
+        (("abort", f"{topic}-2", "--offset", "1", "--confirm", f"{topic}-2"), "there is no part"),
+        (("abort", f"{topic}-1"), f"{topic}-1 is no transactional id"),
+    ):
+        done = kcluster("transaction", *words, "-c", "live")
+        assert done.returncode in (2, 4) and done.stderr.startswith(f"error: {why}")
+
+
+def test_an_unknown_name_is_an_error(cluster: LiveCluster) -> None:
+    for command in ("describe", "abort"):
+        done = kcluster("transaction", command, "never-used", "-c", "live")
+        assert done.returncode == 4
+        assert done.stderr.startswith("error: there is no transactional id never-used\n")

@@ -1,0 +1,169 @@
+"""The real program in a real terminal: tmux types, and reads what stands there."""
+
+from __future__ import annotations
+
+import json
+import os
+import pty
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from kcluster.processes.datadir.workdir import holder, locate
+from tests.support.commands import kcluster
+from tests.support.live.clusters import LiveCluster
+from tests.support.live.command_line import ok
+from tests.support.live.terminals import COMMAND, Terminal, terminal
+
+__all__ = ["terminal"]
+
+pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
+
+
+def test_a_broker_is_killed_and_started_by_keys(
+    cluster: LiveCluster, topic: str, terminal: Callable[..., Terminal]
+) -> None:
+    screen = terminal("top", "-c", "live", TERM="xterm-256color")
+    screen.until_seen("live  ● HEALTHY", "brokers 3/3", "? help")
+    screen.press("2", "k")
+    screen.until_seen("SIGKILL")
+    screen.press("9")
+    screen.until_seen("kcluster kill-broker 2 -c live")
+    screen.until_seen("2 ✗ KILLED", "ISR", " x ")
+    screen.press("r")
+    screen.until_seen("2 ● up", "HEALTHY")
+    screen.run("resize-window", "-x", "80", "-y", "24")
+    screen.until_seen("ID STATE", "3/3 up")
+    screen.run("resize-window", "-x", "50", "-y", "10")
+    screen.until_seen("terminal too small")
+    screen.run("resize-window", "-x", "120", "-y", "40")
+    screen.press("q")
+    screen.until_seen("keep the cluster running")
+    screen.press("q")
+    screen.until_seen("cluster live is still running", "left with 0")
+    assert cluster.status().is_healthy
+
+
+def test_who_leaves_under_load_is_told_its_verdict(
+    cluster: LiveCluster, terminal: Callable[..., Terminal]
+) -> None:
+    screen = terminal("top", "-c", "live", TERM="xterm-256color")
+    screen.until_seen("live  ● HEALTHY", "? help")
+    screen.press("g")
+    screen.until_seen("rec/s", "acknowledged")
+    screen.press("q")
+    screen.until_seen("end the load and print its result")
+    screen.press("q")
+    screen.until_seen("result of the load", "OK  lost 0")
+    screen.press("q")
+    screen.until_seen("lost 0  duplicated 0", "is there once, and in order", "left with 0")
+    assert cluster.status().is_healthy
+
+
+def test_records_are_text_for_the_terminal_and_can_be_copied(
+    cluster: LiveCluster, topic: str, terminal: Callable[..., Terminal]
+) -> None:
+    hostile = "\x1b]2;taken over\x07\x1b[2J\x1b]52;c;ZXZpbA==\x07\u202e" + "text " * 9
+    ok("produce", topic, hostile, "-k", hostile, "-H", f"a={hostile}", "-c", "live")
+    screen = terminal("top", "-c", "live", TERM="xterm-256color")
+    screen.run("set", "-g", "set-clipboard", "on")
+    screen.until_seen("live  ● HEALTHY", "? help")
+    screen.press("T", "/")
+    screen.press("-l", topic)
+    screen.press("Enter", "Enter")
+    screen.until_seen("records of", "�]2;taken over��[2J")
+    screen.press("Enter")
+    screen.until_seen("leader epoch", "�]2;taken over��[2J")
+    assert "taken over" not in screen.run("display-message", "-p", "#{pane_title}")
+    screen.press("y")
+    screen.until_seen("copied", "as JSON")
+    copied = json.loads(screen.run("show-buffer"))
+    assert (copied["value"], copied["key"], copied["headers"]) == (hostile, hostile, {"a": hostile})
+
+
+def test_up_opens_the_screen_and_leaving_it_stops_the_cluster(
+    live_home: Path, terminal: Callable[..., Terminal]
+) -> None:
+    try:
+        screen = terminal("up", "-n", "1", "-c", "shown", "--any-port", TERM="xterm-256color")
+        screen.until_seen("shown  ● HEALTHY")
+        screen.press("q")
+        screen.until_seen("keep the cluster running")
+        screen.press("s")
+        screen.until_seen("cluster shown is down", "left with 0")
+        assert holder(locate("shown")) is None
+        # Its port may be another cluster's by now: one that a test beside this one has started.
+        screen = terminal("up", "-c", "shown", "--no-tui", "--any-port", TERM="xterm-256color")
+        screen.until_seen("Ctrl-C stops the cluster")
+        screen.press("C-c")
+        screen.until_seen("cluster shown is down", "left with 0")
+    finally:
+        kcluster("purge", "-c", "shown", "--confirm", "shown")
+
+
+@pytest.mark.parametrize("options", [["--ascii"], ["--read-only"]])
+def test_plain_terminals_have_it_too(
+    cluster: LiveCluster, terminal: Callable[..., Terminal], options: list[str]
+) -> None:
+    screen = terminal("top", "-c", "live", *options, size=(80, 24), TERM="vt100", NO_COLOR="1")
+    text = screen.until_seen("HEALTHY", "? help")
+    assert ("k kill" in text) == (options == ["--ascii"])
+    coloured = screen.run("capture-pane", "-p", "-e")
+    assert not [code for code in ("[31", "[32", "[33", "[34", "[36") if code in coloured]
+
+
+# --- where there can be no screen ---------------------------------------------------------
+
+
+def test_off_a_terminal_it_says_what_to_use_instead(cluster: LiveCluster) -> None:
+    done = kcluster("top", "-c", "live")
+    assert done.returncode == 1
+    assert done.stderr.splitlines()[0] == "error: the screen needs a terminal"
+    assert done.stderr.splitlines()[-1] == "try: kcluster status --watch -c live"
+
+
+def test_a_dumb_terminal_is_refused(cluster: LiveCluster) -> None:
+    ours, its = pty.openpty()
+    try:
+        done = subprocess.run(
+            [*COMMAND, "top", "-c", "live"], stdin=its, stdout=its, stderr=its, check=False,
+            env={**os.environ, "TERM": "dumb"}, timeout=60,
+        )  # fmt: skip
+        said = os.read(ours, 10_000).decode()
+    finally:
+        os.close(ours)
+        os.close(its)
+    assert done.returncode == 1
+    assert "TERM is not set, or is dumb" in said
+    assert "kcluster status --watch" in said
+
+
+def test_without_a_cluster_it_says_how_to_start_one(
+    live_home: Path, terminal: Callable[..., Terminal]
+) -> None:
+    screen = terminal("top", "-c", "nowhere", TERM="xterm-256color")
+    screen.until_seen("there is no cluster nowhere", "kcluster up -c nowhere", "left with 3")
+
+
+def test_a_refresh_that_makes_no_sense_is_refused() -> None:
+    assert kcluster("top", "--refresh", "1ms").returncode == 2
+    assert kcluster("top", "--refresh", "often").returncode == 2
+
+
+def test_learn_starts_a_cluster_for_the_course_when_there_is_none(
+    terminal: Callable[..., Terminal], tmp_path: Path
+) -> None:
+    screen = terminal(
+        "learn", size=(80, 24), TERM="xterm-256color", KCLUSTER_HOME=str(tmp_path / "home"),
+        XDG_STATE_HOME=str(tmp_path),
+    )  # fmt: skip
+    screen.until_seen("learn  ● HEALTHY", "0 of 17 done")
+    screen.press("Enter")
+    screen.until_seen("What does the next consumer get?", "learn-first-0")
+    screen.press("q")
+    screen.until_seen("keep the cluster running")
+    screen.press("s")
+    seen = screen.until_seen("cluster learn is down", "left with 0")
+    assert "starting a cluster of 3 brokers for the course: learn" in seen

@@ -1,5 +1,0 @@
-"""Python imports this module at its start when its directory is in PYTHONPATH."""
-
-from tests.portable import macos
-
-macos.imitate()

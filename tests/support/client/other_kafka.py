@@ -1,0 +1,163 @@
+"""A made-up Kafka of any release, with groups of any type, as the transport of a real Admin."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from kcluster.basics.model import TopicPartition
+from kcluster.client import Admin
+from kcluster.client.runners.driver import Arrived
+from kcluster.client_core.exchange import broker_of_connection
+from kcluster.errors import ErrorCode
+from kcluster.wire.apis import CLIENT_APIS
+from kcluster.wire.codec.frame import response_frame
+from kcluster.wire.codec.message import decode, encode_parts
+from kcluster.wire.messages import api_versions as av
+from kcluster.wire.messages import find_coordinator as fc
+from kcluster.wire.messages import list_transactions as lt
+from kcluster.wire.messages import offset_commit as oc
+from kcluster.wire.messages import offset_fetch as of
+from kcluster.wire.messages import streams_group_describe as st
+from tests.support.client_core.coordinated import COORDINATOR, Coordinated
+
+KAFKA_2_8 = {
+    "FindCoordinator": 3, "ListGroups": 4, "ListOffsets": 6, "ListTransactions": -1,
+    "Metadata": 11, "OffsetCommit": 8, "OffsetFetch": 7,
+}  # fmt: skip
+
+BODY_AT = 14
+"""Where the client id begins in the frame of a request."""
+
+
+class OtherKafka(Coordinated):
+    is_ours = False
+    bootstrap = "other:9092"
+
+    def __init__(self, **highest: int) -> None:
+        """`highest` has the highest version of APIs, or -1 for those that are missing."""
+        super().__init__()
+        self.highest = {api.name: api.versions.high for api in CLIENT_APIS.values()} | highest
+        self.offsets: dict[str, dict[TopicPartition, tuple[int, str]]] = {}
+        """(offset, metadata) by group and partition."""
+        self.errors: dict[str | TopicPartition, ErrorCode] = {}
+        """The errors of OffsetFetch, for groups and for partitions."""
+        self.commits = 0
+        self._arrived: list[Any] = []
+
+    def admin(self) -> Admin:
+        return Admin(self, timeout_ms=2_000)
+
+    # --- the transport
+
+    def brokers(self) -> list[int]:
+        return [1]
+
+    def learn(self, broker_id: int, host: str, port: int) -> None:
+        pass
+
+    def send(self, broker_id: int, frame: bytes) -> bool:
+        api, version = CLIENT_APIS[int.from_bytes(frame[4:6])], int.from_bytes(frame[6:8])
+        assert version <= self.highest[api.name]
+        position = BODY_AT + int.from_bytes(frame[12:BODY_AT]) + api.is_flexible(version)
+        request = decode(api.request, frame, version, position)
+        response = getattr(self, f"_{api.name}Request")(broker_of_connection(broker_id), request)
+        body = encode_parts(response, version)
+        parts = response_frame(api.key, version, int.from_bytes(frame[8:12]), body)
+        self._arrived.append(Arrived(broker_id, b"".join(parts)[4:]))
+        return True
+
+    def wait(self, timeout_ms: int) -> list[Any]:
+        arrived, self._arrived = self._arrived, []
+        return arrived
+
+    def hang_up(self, broker_id: int) -> None:
+        pass
+
+    def why_lost(self, broker_id: int) -> str:
+        return ""
+
+    def fileno(self) -> int:
+        return -1
+
+    def next_deadline_s(self) -> float | None:
+        return None
+
+    def close(self) -> None:
+        pass
+
+    # --- the brokers
+
+    def _ApiVersionsRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        keys = [
+            av.ApiVersion(api_key=key, max_version=self.highest[api.name])
+            for key, api in CLIENT_APIS.items()
+            if self.highest[api.name] >= 0
+        ]
+        return av.ApiVersionsResponse(api_keys=keys)
+
+    def _FindCoordinatorRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        found = [fc.Coordinator(key=key, node_id=COORDINATOR) for key in request.coordinator_keys]
+        return fc.FindCoordinatorResponse(node_id=COORDINATOR, coordinators=found)
+
+    def _ListTransactionsRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        states = [lt.TransactionState(transactional_id="pay")] if broker == COORDINATOR else []
+        return lt.ListTransactionsResponse(transaction_states=states)
+
+    def _StreamsGroupDescribeRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        parts = [
+            st.Subtopology("0", source_topics=["orders"]),
+            st.Subtopology("1", repartition_source_topics=[st.TopicInfo("by-key")]),
+        ]
+        tasks = st.Assignment([st.TaskIds("0", [0]), st.TaskIds("1", [2])], [st.TaskIds("1", [0])])
+        member = st.Member("m-3", assignment=tasks, target_assignment=tasks)
+        groups = [
+            st.DescribedGroup(
+                group_id=name,
+                group_state="Stable",
+                topology=st.Topology(0, parts),
+                members=[member],
+            )
+            for name in request.group_ids
+        ]
+        return st.StreamsGroupDescribeResponse(groups=groups)
+
+    def _OffsetFetchRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        """The parts for old and for new versions have the same fields, so one class serves both."""
+
+        def fetched(name: str) -> Any:
+            topics = [
+                of.OffsetFetchResponseTopics(
+                    name=tp.topic,
+                    partitions=[
+                        of.OffsetFetchResponsePartitions(
+                            partition_index=tp.partition,
+                            committed_offset=-1 if tp in self.errors else offset,
+                            metadata=metadata,
+                            error_code=self.errors.get(tp, 0),
+                        )
+                    ],
+                )
+                for tp, (offset, metadata) in self.offsets.get(name, {}).items()
+                if name not in self.errors
+            ]
+            code = self.errors.get(name, 0)
+            return of.OffsetFetchResponseGroup(group_id=name, topics=topics, error_code=code)
+
+        only = fetched(request.group_id)
+        groups = [fetched(each.group_id) for each in request.groups]
+        return of.OffsetFetchResponse(topics=only.topics, error_code=only.error_code, groups=groups)
+
+    def _OffsetCommitRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        """The metadata of an offset may have ten characters."""
+        self.commits += 1
+        own, topics = self.offsets.setdefault(request.group_id, {}), []
+        for topic in request.topics:
+            for each in topic.partitions:
+                result = oc.OffsetCommitResponsePartition(partition_index=each.partition_index)
+                topics.append(oc.OffsetCommitResponseTopic(name=topic.name, partitions=[result]))
+                if len(each.committed_metadata) > 10:
+                    result.error_code = ErrorCode.OFFSET_METADATA_TOO_LARGE
+                else:
+                    tp = TopicPartition(topic.name, each.partition_index)
+                    own[tp] = each.committed_offset, each.committed_metadata
+        return oc.OffsetCommitResponse(topics=topics)

@@ -1,0 +1,62 @@
+"""Runs members of a consumer group against a fake cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from kcluster.client_core.assignors import RANGE
+from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, From
+from kcluster.client_core.exchange import Exchange, Patience
+from kcluster.client_core.group_consumer import GroupConsumerCore
+from kcluster.client_core.membership import MembershipSettings
+from kcluster.wire.records.batches import Record
+from tests.support.client_core.group_of_lists import GroupOfLists
+
+START = From()
+
+
+def group(partitions: int = 4, records: int = 20, seed: int = 0) -> GroupOfLists:
+    cluster = GroupOfLists(seed)
+    cluster.create("orders", partitions)
+    write(cluster, records)
+    return cluster
+
+
+def write(cluster: GroupOfLists, records: int) -> None:
+    for tp, log in cluster.logs.items():
+        for _ in range(records):
+            log.add(Record(f"{tp}/{log.end_offset}".encode()))
+
+
+def member(
+    assignor: str = RANGE, start: From = START, topics: str = "orders", **settings: object
+) -> GroupConsumerCore:
+    return GroupConsumerCore(
+        Exchange([1, 2, 3], Patience(request_ms=2000, topic_ms=500)),
+        "counts",
+        topics.split(),
+        start,
+        membership=MembershipSettings(assignor=assignor, **settings),  # type: ignore[arg-type]
+        consumer=ConsumerSettings(max_wait_ms=20),
+    )
+
+
+def until(
+    cluster: GroupOfLists,
+    cores: list[GroupConsumerCore],
+    is_so: Callable[[], bool],
+    got: list[ConsumerRecord] | None = None,
+    steps: int = 5000,
+) -> None:
+    """Let time pass until `is_so` returns True. Records are marked as processed at once."""
+    for _ in range(steps):
+        if is_so():
+            return
+        cluster.step_all(cores)
+        for core in cores:
+            core.polled(cluster.now_ms)
+            taken = core.take()
+            core.done(taken)
+            if got is not None:
+                got += taken
+    raise AssertionError(f"never: {[core.membership.state for core in cores]}")

@@ -1,0 +1,27 @@
+"""Runs a `ProducerCore` against a `ClusterOfLists`."""
+
+from __future__ import annotations
+
+import random
+
+from kcluster.client_core.exchange import Exchange, Patience
+from kcluster.client_core.producer import Delivery, ProducerCore, ProducerSettings
+from tests.support.client_core.cluster_of_lists import ClusterOfLists
+
+
+def producer(cluster: ClusterOfLists, seed: int = 1, **settings: object) -> ProducerCore:
+    exchange = Exchange([1, 2, 3], Patience(topic_ms=500))
+    return ProducerCore(exchange, ProducerSettings(**settings), random.Random(seed))
+
+
+def finish(cluster: ClusterOfLists, core: ProducerCore, steps: int = 20_000) -> None:
+    core.flush(cluster.now_ms)
+    for _ in range(steps):
+        if core.is_idle:
+            return
+        cluster.step(core)
+    raise AssertionError("the producer never came to an end")
+
+
+def send(cluster: ClusterOfLists, core: ProducerCore, value: bytes, **more: object) -> Delivery:
+    return core.send("orders", value, timestamp_ms=1_000, now_ms=cluster.now_ms, **more)

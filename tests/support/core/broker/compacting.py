@@ -1,0 +1,57 @@
+"""A staged broker with a compacted topic, and the steps of its compactor."""
+
+from __future__ import annotations
+
+from kcluster.basics.model import SUPERVISOR
+from kcluster.core.log.compaction.cleaning import carry_out
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.records.batches import Record, build_batch
+from tests.support.core.broker.stage import Member, Stage, produce
+
+BACKOFF_MS = 1000
+
+SETTINGS = {
+    "log_segment_bytes": "300",
+    "log_cleaner_backoff_ms": str(BACKOFF_MS),
+    "log_cleaner_min_cleanable_ratio": "0",
+    "log_segment_delete_delay_ms": "100",
+}
+
+
+def stage(brokers: int = 1, **configs: str) -> Stage:
+    made = Stage(brokers, **SETTINGS)
+    made.create(list(range(1, brokers + 1)), cleanup_policy="compact", **configs)
+    made.deliver()
+    return made
+
+
+def keyed(key: bytes, value: bytes | None) -> bytes:
+    record = Record(value, key, timestamp=1_700_000_000_000)
+    return bytes(build_batch([record]))
+
+
+def write(made: Stage, count: int, keys: int = 2, leader: int = 1) -> None:
+    for n in range(count):
+        made[leader].asks(produce(data=keyed(b"k%d" % (n % keys), b"%d" % n + bytes(40))), 9)
+        made.deliver()
+        made[leader].answers()
+
+
+def asked(made: Stage, id: int = 1) -> bus.StartCompaction:
+    """Wait for the next check. Returns the compaction that the broker requests from the
+    supervisor."""
+    made[id].heard(bus.StartCompaction)
+    made.wait(BACKOFF_MS)
+    found, *repeated = made[id].heard(bus.StartCompaction)
+    assert isinstance(found, bus.StartCompaction)
+    assert all(each == found for each in repeated)
+    return found
+
+
+def work(member: Member) -> None:
+    for operation in carry_out(member.disk):
+        assert member.disk.perform(operation) == 0
+
+
+def end(member: Member, job: bus.StartCompaction, status: int = 0) -> None:
+    member.hears(SUPERVISOR, bus.CompactionEnded(job.number, status))

@@ -1,0 +1,12 @@
+"""Sets the request faults of a staged broker."""
+
+from __future__ import annotations
+
+from kcluster.basics.model import SUPERVISOR
+from kcluster.wire.bus.faults import SetFaults
+from kcluster.wire.bus.request_fault import RequestFault
+from tests.support.core.broker.stage import Member
+
+
+def set_faults(member: Member, *faults: RequestFault) -> None:
+    member.hears(SUPERVISOR, SetFaults(1, dict(enumerate(faults, 1))))

@@ -1,0 +1,242 @@
+"""A transaction coordinator on a fake log. The test takes the part of the partitions' leaders."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from kcluster.basics.model import TopicPartition
+from kcluster.core.coordinators.transactions import records
+from kcluster.core.coordinators.transactions.markers import OnResponse
+from kcluster.core.coordinators.transactions.shard import TransactionSettings, TransactionShard
+from kcluster.core.coordinators.transactions.transaction import Producer, State, Transaction
+from kcluster.core.metadata import records as r
+from kcluster.core.metadata.image import ClusterImage
+from kcluster.core.purgatory import Deadlines
+from kcluster.core.turn import Turn
+from kcluster.errors import ErrorCode
+from kcluster.wire.messages.write_txn_markers import (
+    WritableTxnMarkerPartitionResult,
+    WritableTxnMarkerResult,
+    WritableTxnMarkerTopicResult,
+    WriteTxnMarkersRequest,
+    WriteTxnMarkersResponse,
+)
+from kcluster.wire.records.batches import Record
+from kcluster.wire.records.transaction_records import decode_key
+from tests.support.core.coordinators.fake_log import FakeShardLog
+
+ID = "pay"
+PRODUCER = Producer(7, 3)
+TIMEOUT_MS = 60_000
+WALL_MS = 1_700_000_000_000
+A0, A1, B0 = TopicPartition("a", 0), TopicPartition("a", 1), TopicPartition("b", 0)
+LEADERS = {A0: 1, A1: 2, B0: 1}
+TOPIC_IDS = {"a": bytes(15) + b"a", "b": bytes(15) + b"b"}
+
+
+def stored(state: State, **more: Any) -> Transaction:
+    """A transaction in this state, with two partitions if it is open."""
+    is_open = state in (State.ONGOING, State.PREPARE_COMMIT, State.PREPARE_ABORT)
+    fields: dict[str, Any] = {
+        "producer": PRODUCER,
+        "timeout_ms": TIMEOUT_MS,
+        "state": state,
+        "updated_ms": WALL_MS - 1_000,
+        "partitions": frozenset({A0, A1}) if is_open else frozenset(),
+        "started_ms": -1 if state is State.EMPTY else WALL_MS - 2_000,
+        **more,
+    }
+    return Transaction(**fields)
+
+
+class Marker:
+    """A request with a marker, which has not been answered."""
+
+    def __init__(self, leader: int, request: WriteTxnMarkersRequest, done: OnResponse) -> None:
+        self.leader = leader
+        [self.marker] = request.markers
+        self.done = done
+        self.partitions = [
+            TopicPartition(topic.name, index)
+            for topic in self.marker.topics
+            for index in topic.partition_indexes
+        ]
+
+    def answer(self, turn: Turn, error: ErrorCode = ErrorCode.NONE) -> None:
+        """Answer with this error for all partitions."""
+        topics = [
+            WritableTxnMarkerTopicResult(
+                name=topic.name,
+                partitions=[
+                    WritableTxnMarkerPartitionResult(partition_index=index, error_code=error)
+                    for index in topic.partition_indexes
+                ],
+            )
+            for topic in self.marker.topics
+        ]
+        result = WritableTxnMarkerResult(producer_id=self.marker.producer_id, topics=topics)
+        self.done(turn, WriteTxnMarkersResponse(markers=[result]))
+
+
+class Coordinator:
+    def __init__(
+        self,
+        *transactions: Transaction,
+        log: FakeShardLog | None = None,
+        settings: TransactionSettings | None = None,
+        version: int = 2,
+        fenced: int = 0,
+    ) -> None:
+        """`transactions` are the records of `ID`, all committed. `version` is the level of the
+        feature `transaction.version`. Producers with ids below `fenced` began before a restore."""
+        batch = [records.record(ID, each) for each in transactions]
+        self.log = log or FakeShardLog(batch, len(batch))
+        self.turn = Turn()
+        self.turn.now_ms, self.turn.wall_ms = 5_000, WALL_MS
+        self.deadlines = Deadlines()
+        self.image = ClusterImage()
+        self.image.replay(r.FeatureChanged("transaction.version", version))
+        self.image.replay(r.ProducersFenced(fenced))
+        for topic, topic_id in TOPIC_IDS.items():
+            self.image.replay(r.TopicCreated(topic, topic_id))
+        for tp, leader in LEADERS.items():
+            self.lead(tp, leader)
+        self.markers: list[Marker] = []
+        """The requests to leaders that are not answered."""
+        self.next_producer_id: int | ErrorCode = 100
+        self.told: list[Any] = []
+        self.ended: list[tuple[str, int, bool]] = []
+        """The transactions that producers have ended."""
+        self.shard = TransactionShard(
+            self.log,
+            self.deadlines,
+            settings or TransactionSettings(),
+            lambda: self.image,
+            self._new_producer_id,
+            lambda turn, leader, request, done: self.markers.append(Marker(leader, request, done)),
+            lambda turn, *end: self.ended.append(end),
+        )
+        while self.shard.load(self.turn):
+            pass
+        self._again = slice(0, 0)
+        """Where a decision among `transactions` was stored again."""
+        if transactions:
+            self._again = slice(len(batch), len(self.log.records))
+            self.commit()
+
+    def lead(self, tp: TopicPartition, leader: int) -> None:
+        replicas = [1, 2, 3]
+        topic_id = TOPIC_IDS[tp.topic]
+        self.image.replay(
+            r.PartitionChanged(topic_id, tp.partition, replicas, replicas, leader, 0, 0)
+        )
+
+    def _new_producer_id(self, turn: Turn, done: Any) -> None:
+        if isinstance(self.next_producer_id, ErrorCode):
+            done(turn, self.next_producer_id, -1)
+        else:
+            self.next_producer_id += 1
+            done(turn, ErrorCode.NONE, self.next_producer_id - 1)
+
+    # --- requests. Each returns what was answered at once -------------------------------------
+
+    def initialize(
+        self, expected: Producer | None = None, timeout_ms: int = TIMEOUT_MS, id: str = ID
+    ) -> list[Any]:
+        return self._serve(
+            lambda turn, shard: shard.initialize(
+                turn,
+                id,
+                expected,
+                timeout_ms,
+                lambda _, error, producer: self.told.append(error or producer),
+            )
+        )
+
+    def add(self, *partitions: TopicPartition, producer: Producer = PRODUCER) -> list[Any]:
+        return self._serve(
+            lambda turn, shard: shard.add_partitions(
+                turn, ID, producer, frozenset(partitions), self._done
+            )
+        )
+
+    def end(self, *, commits: bool, producer: Producer = PRODUCER) -> list[Any]:
+        return self._serve(
+            lambda turn, shard: shard.end(turn, ID, producer, self._done, commits=commits)
+        )
+
+    def end_2(self, *, commits: bool, producer: Producer = PRODUCER) -> list[Any]:
+        """EndTxn in version 2 of the protocol."""
+        return self._serve(
+            lambda turn, shard: shard.end_2(
+                turn,
+                ID,
+                producer,
+                lambda _, error, successor: self.told.append(error or successor),
+                commits=commits,
+            )
+        )
+
+    def _done(self, turn: Turn, error: ErrorCode) -> None:
+        self.told.append(error)
+
+    def _serve(self, act: Any) -> list[Any]:
+        self.shard.serve(self.turn, act, lambda _, error: self.told.append(error))
+        return self.answers()
+
+    def answers(self) -> list[Any]:
+        told, self.told = self.told, []
+        return told
+
+    # --- the rest of the world ------------------------------------------------------------------
+
+    def commit(self) -> list[Any]:
+        """Commit all records of the coordinator. Returns what is answered."""
+        self.log.reach(self.turn, len(self.log.records))
+        return self.answers()
+
+    def answer_markers(self, error: ErrorCode = ErrorCode.NONE) -> None:
+        markers, self.markers = self.markers, []
+        for marker in markers:
+            marker.answer(self.turn, error)
+
+    def wait(self, ms: int) -> None:
+        end_ms = self.turn.now_ms + ms
+        timers = self.turn.timers
+        while timers and (first := min(timers, key=lambda timer: timer[0]))[0] <= end_ms:
+            timers.remove(first)
+            self.pass_time(first[0] - self.turn.now_ms)
+            self.deadlines.expired(first[1], self.turn)  # type: ignore[arg-type]
+        self.pass_time(end_ms - self.turn.now_ms)
+
+    def pass_time(self, ms: int) -> None:
+        self.turn.now_ms += ms
+        self.turn.wall_ms += ms
+
+    @property
+    def written(self) -> list[Transaction | None]:
+        """The states of `ID` in the log, without those of `_again`; None for a tombstone."""
+        found = list(self.log.records)
+        del found[self._again]
+        return states(found)
+
+    @property
+    def last(self) -> Transaction:
+        last = self.written[-1]
+        assert last is not None
+        return last
+
+
+def states(found: Sequence[Record]) -> list[Transaction | None]:
+    return [
+        records.restore(record.value) if record.value is not None else None
+        for record in found
+        if decode_key(record.key or b"") == ID
+    ]
+
+
+def successor(coordinator: Coordinator) -> Coordinator:
+    """The next coordinator, which finds all records of this one."""
+    found = coordinator.log.records
+    return Coordinator(log=FakeShardLog(found, len(found)))

@@ -1,0 +1,26 @@
+"""Compares a compacted log with the records that were written."""
+
+from __future__ import annotations
+
+from kcluster.wire.records.batches import (
+    batches,
+    check_crc,
+    read_records,
+)
+from tests.support.core.log.bench import Bench
+from tests.support.core.log.compacting import Writer, content, living
+
+
+def check_against(bench: Bench, writer: Writer) -> None:
+    """All batches are valid, offsets have no gaps, and each record was written before."""
+    data = bench.content()
+    expected, epoch = bench.log.log_start_offset, -1
+    for position, header in batches(data):
+        assert check_crc(data, position, header.size)
+        assert header.base_offset == expected
+        assert header.leader_epoch >= epoch
+        expected, epoch = header.last_offset + 1, header.leader_epoch
+        for record in read_records(data, position):
+            assert record == writer.records[record.offset]
+    assert expected == bench.log.log_end_offset
+    assert living(content(bench)) == living(writer.content)

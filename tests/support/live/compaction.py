@@ -1,0 +1,35 @@
+"""Waits until the replicas of a live cluster are compacted."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+from kcluster.basics.model import TopicPartition
+from kcluster.core.log import checkpoints
+from tests.support.live.clusters import POLL_S, LiveCluster
+
+DEADLINE_S = 60
+
+
+def directories(cluster: LiveCluster, topic: str) -> list[Path]:
+    """Of the partition, on each broker."""
+    return sorted(path for path in cluster.directory.glob(f"*/{topic}-0") if path.is_dir())
+
+
+def is_compacted(directory: Path) -> bool:
+    """Everything that is sealed."""
+    active = max(int(path.stem) for path in directory.glob("*.log"))
+    topic, _, partition = directory.name.rpartition("-")
+    try:
+        told = checkpoints.parse_offsets((directory.parent / checkpoints.FIRST_DIRTY).read_bytes())
+    except FileNotFoundError:
+        return False
+    return told.get(TopicPartition(topic, int(partition))) == active
+
+
+def await_compacted(cluster: LiveCluster, topic: str) -> None:
+    deadline = time.monotonic() + DEADLINE_S
+    while not all(is_compacted(directory) for directory in directories(cluster, topic)):
+        assert time.monotonic() < deadline, "not compacted in time"
+        time.sleep(POLL_S)

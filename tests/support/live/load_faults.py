@@ -1,0 +1,62 @@
+"""Faults for a cluster while `kcluster load` writes to it."""
+
+from __future__ import annotations
+
+import random
+import time
+
+from kcluster.supervisor_client.control import ControlClient
+from kcluster.tools.chaos.load.load import Load
+from kcluster.wire.bus import control as c
+from tests.support.live import killing
+
+ASLEEP_S = 1.5
+"""Shorter than a session: followers stay in the ISR."""
+
+BACK_MS = (0, 1000)
+
+
+def await_acknowledgements(load: Load, count: int, timeout_s: float = 120) -> None:
+    """So many more."""
+    wanted = load.meter.acknowledged + count
+    deadline = time.monotonic() + timeout_s
+    while load.meter.acknowledged < wanted:
+        assert time.monotonic() < deadline, "nothing is acknowledged any more"
+        time.sleep(0.01)
+
+
+def await_running(control: ControlClient, timeout_s: float = 60) -> None:
+    deadline = time.monotonic() + timeout_s
+    while True:
+        states = [info.state.state for info in control.describe().processes]
+        if set(states) == {"running"}:
+            return
+        assert time.monotonic() < deadline, states
+        time.sleep(0.01)
+
+
+def kill_any(control: ControlClient, chance: random.Random) -> int | None:
+    """The process that was killed; it comes back by itself. None when none was running."""
+    running = [
+        info.state.id for info in control.describe().processes if info.state.state == "running"
+    ]
+    if not running:
+        return None
+    victim = chance.choice(running)
+    control.command(c.Kill([victim], restart_after_ms=chance.randint(*BACK_MS)))
+    return victim
+
+
+def kill_with_followers_asleep(control: ControlClient, bootstrap: str, topic: str) -> int:
+    """The leader that was killed; it is started again."""
+    state = killing.partitions_of(bootstrap, topic)[0]
+    followers = [id for id in state.replica_nodes if id != state.leader_id]
+    control.command(c.Pause(followers))
+    try:
+        time.sleep(ASLEEP_S)
+        control.command(c.Kill([state.leader_id]))
+    finally:
+        control.command(c.Resume(followers))
+    killing.await_leader(bootstrap, topic, lambda leader: leader in followers)
+    control.command(c.Start([state.leader_id]))
+    return state.leader_id

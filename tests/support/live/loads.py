@@ -1,0 +1,17 @@
+"""Runs `kcluster load`."""
+
+from __future__ import annotations
+
+from kcluster.tools.chaos.load.load import Load, LoadPlan
+from tests.support.live.clusters import LiveCluster
+from tests.support.live.load_faults import await_acknowledgements
+
+
+def load(cluster: LiveCluster, topic: str, **plan: object) -> Load:
+    """One that writes until it is told to stop, and has written something."""
+    wanted = {"partitions": 2, "rate": 2000.0, "duration_s": None, "settle_s": 60.0, **plan}
+    made = Load(LoadPlan(topic=topic, **wanted), cluster.name)  # type: ignore[arg-type]
+    made.prepare()
+    made.start()
+    await_acknowledgements(made, 500)
+    return made

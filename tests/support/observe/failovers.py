@@ -1,0 +1,64 @@
+"""Made-up events of a failover."""
+
+from __future__ import annotations
+
+from kcluster.core import traces as t
+from kcluster.core.metadata import records as r
+from kcluster.core.metadata.image import ClusterImage
+from kcluster.observe.timeline import Timeline
+from kcluster.wire.bus.control import Moment
+from tests.support.client.made_up_journal import MadeUpJournal
+
+TOPIC = b"o" * 16
+
+EPOCHS = {1: 11, 2: 12, 3: 13}
+"""Broker epochs before the kill."""
+
+
+def image(
+    *, leaders: tuple[int, ...] = (1, 2, 1), isr: tuple[int, ...] = (1, 2, 3), epoch: int = 4
+) -> ClusterImage:
+    """The metadata of a topic `orders` with one partition for each of `leaders`."""
+    made = ClusterImage()
+    for id, broker_epoch in EPOCHS.items():
+        made.replay(r.BrokerRegistered(id, broker_epoch, id, "127.0.0.1", 9090 + id, f"ipc://{id}"))
+        made.replay(r.BrokerUnfenced(id, broker_epoch))
+    made.replay(r.TopicCreated("orders", TOPIC))
+    for partition, leader in enumerate(leaders):
+        made.replay(r.PartitionChanged(TOPIC, partition, [1, 2, 3], list(isr), leader, epoch, 0))
+    return made
+
+
+def begun(victims: list[int], before: ClusterImage | None, journal: MadeUpJournal) -> Timeline:
+    """The victims were signalled at 1000 ms, and ended 3 ms later."""
+    timeline = Timeline(victims, before)
+    for id in victims:
+        journal.killed(1_000, id)
+    timeline.add_kill(
+        Moment(name, id, journal.incarnations.get(id, 1), int((1_000_000 + at) * 1e6))
+        for id in victims
+        for name, at in (("signalled", 1_000), ("died", 1_003))
+    )
+    return timeline
+
+
+def fencing(journal: MadeUpJournal, at: float, id: int = 1, cause: str = "died") -> None:
+    """The controller fences the broker and elects leaders for its partitions."""
+    journal.coordinator(
+        at,
+        t.BrokerFenced(id, cause),
+        t.IsrShrunk("orders", 0, [1, 2, 3], [2, 3], cause),
+        t.Elected("orders", 0, 1, 2, 5, "isr", cause),
+        t.IsrShrunk("orders", 1, [1, 2, 3], [2, 3], cause),
+        t.IsrShrunk("orders", 2, [1, 2, 3], [2, 3], cause),
+    )
+    journal.coordinator(at + 2, t.Elected("orders", 2, 1, 3, 5, "isr", cause))
+
+
+def returning(journal: MadeUpJournal, at: float, id: int = 1) -> None:
+    journal.coordinator(at, t.BrokerRegistered(id, 40, "crash"))
+    journal.coordinator(at + 2, t.BrokerUnfenced(id, 40))
+    for partition in range(3):
+        journal.coordinator(
+            at + 10 + 5 * partition, t.IsrExpanded("orders", partition, [2, 3], [1, 2, 3])
+        )

@@ -1,0 +1,61 @@
+"""Made-up events of a consumer group that rebalances."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from kcluster.basics.model import TopicPartition
+from kcluster.observe.rebalances import explain_group, lines_of
+from kcluster.wire.bus.events import from_line, to_line
+from kcluster.wire.consumer_protocol import encode_assignment
+from tests.support.client.made_up_journal import MadeUpJournal, clock
+from tests.support.core.coordinators.groups.consumer.playbook import ConsumerStory
+from tests.support.core.coordinators.groups.playbook import Join, Sync
+
+
+class Traced(ConsumerStory):
+    """Writes the traces to a journal, and ignores the answers."""
+
+    def __init__(self) -> None:
+        self.journal = MadeUpJournal()
+        super().__init__()
+
+    def play(self, *events: Any) -> Traced:
+        for event in events:
+            (self >> event).forget()
+        return self
+
+    def _take(self) -> None:
+        self.journal.by(self.turn.now_ms, 1, *self.turn.traces)
+        super()._take()
+
+    def last(self) -> list[str]:
+        return said(self.journal)[-1]
+
+
+def said(journal: MadeUpJournal) -> list[list[str]]:
+    """The lines of each entry, with the members named by their client ids alone."""
+    events = [from_line(to_line(event, 1)) for event in journal.events]
+    return [
+        [" ".join(w for w in _words(line.text) if w[0] != "…").replace(" ,", ",") for line in lines]
+        for lines in map(lines_of, explain_group(events, "g", clock).entries)
+    ]
+
+
+def _words(text: str) -> list[str]:
+    return text.replace(", ", " , ").split()
+
+
+def orders(*numbers: int) -> list[TopicPartition]:
+    return [TopicPartition("orders", number) for number in numbers]
+
+
+def assign(**given: tuple[int, ...]) -> list[Sync]:
+    """The requests of all members, of which a is the leader."""
+    parts = {name: encode_assignment(orders(*numbers)) for name, numbers in given.items()}
+    return [Sync(name, parts if name == "a" else {}) for name in given]
+
+
+def two_members(instance: str | None = None, **timeouts: Any) -> Traced:
+    a, b = Join("a", **timeouts), Join("b", instance=instance, **timeouts)
+    return Traced().play(a, b, a, *assign(a=(0, 1), b=(2, 3)))

@@ -1,0 +1,43 @@
+"""The connection of a benchmark to a broker."""
+
+from __future__ import annotations
+
+import socket
+
+import pytest
+
+from kcluster.client import Admin, ClientSecurity
+from kcluster.client.transport.connect import parse_bootstrap
+from kcluster.client_core import explanation
+from kcluster.errors import TimedOut
+from kcluster.tools.bench import topic
+from kcluster.wire.messages.metadata import MetadataRequest, MetadataResponse
+from tests.support.client.authorities import Authority
+from tests.support.client.secure_broker import SecureBroker, running, showing
+from tests.support.raw_connection import Connection
+
+
+def test_a_broker_that_does_not_answer_is_logged_and_then_an_error(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(explanation, "TOLD_AFTER_MS", 20)
+    with (
+        socket.create_server(("127.0.0.1", 0)) as server,
+        Admin(f"127.0.0.1:{server.getsockname()[1]}", timeout_ms=300) as admin,
+        pytest.raises(TimedOut, match="no broker answered in time"),
+    ):
+        topic.brokers(admin)
+    assert [record.getMessage() for record in caplog.records] == [
+        "still waiting: the broker at the bootstrap address has not answered Metadata"
+    ]
+
+
+def test_a_benchmark_signs_in() -> None:
+    authority = Authority()
+    context = showing(authority.issue())
+    with running(SecureBroker(context, ("PLAIN",), {"alice": "wonderland"})) as broker:
+        [address] = parse_bootstrap(broker.address)
+        security = ClientSecurity(ca=authority.pem, user="alice", password="wonderland")
+        with Connection(address, security) as signed_in:
+            answer = signed_in.ask(MetadataRequest(), MetadataResponse, 8)
+        assert [topic.name for topic in answer.topics] == ["orders"]

@@ -1,0 +1,118 @@
+from __future__ import annotations
+
+from kcluster.basics.model import COORDINATOR
+from kcluster.core import traces as t
+from kcluster.observe.fault_history import count_struck
+from kcluster.tools.chaos.judges import faults as bounds
+from kcluster.tools.chaos.judges.faults import Fault, effect_ms, faults_during
+from tests.support.client.made_up_journal import NOON_MS, MadeUpJournal, clock
+
+
+def faults(journal: MadeUpJournal, until_ms: int = 10_000) -> list[Fault]:
+    return faults_during(journal.events, NOON_MS, until_ms, clock)
+
+
+def test_a_process_is_broken_from_its_end_until_it_is_ready_again() -> None:
+    journal = MadeUpJournal()
+    journal.killed(1_000, 2)
+    journal.started(2_000, 2)
+    journal.ready(2_200, 2)
+    journal.asked(3_000, COORDINATOR)
+    journal.died(3_010, COORDINATOR, "stopped")
+    assert faults(journal) == [
+        Fault("broker 2", "down: SIGKILL by kill-broker", 1_003, 2_200, 1, "down", "2"),
+        Fault(
+            "coordinator",
+            "down: stopped by stop-broker or restart",
+            3_010,
+            None,
+            1,
+            "down",
+            "coordinator",
+        ),
+    ]
+
+
+def test_only_faults_count_that_commands_caused_during_the_run() -> None:
+    journal = MadeUpJournal()
+    journal.paused(-1, 3)
+    journal.resumed(100, 3)
+    journal.died(200, 1, "exit code 1")
+    journal._did(300, "chaos", "FaultHealed", "", -1, {"fault": 1})
+    journal._did(310, "chaos", "Asked", "", 2, {"is_repair": True})
+    journal.killed(1_001, 2)
+    assert count_struck(journal.events, NOON_MS, NOON_MS + 1_000) == 0
+    journal.killed(0, 2)
+    journal.asked(400, 1)
+    journal.paused(500, 3)
+    journal._did(1_000, "chaos", "FaultSet", "", -1, {"fault": 2})
+    assert count_struck(journal.events, NOON_MS, NOON_MS + 1_000) == 4
+
+
+def test_a_pause_ends_with_the_process() -> None:
+    journal = MadeUpJournal()
+    journal.paused(-500, 3)
+    journal.resumed(800, 3)
+    journal.paused(1_000, 3)
+    journal.killed(2_000, 3)
+    assert [(each.text, each.begin_ms, each.end_ms) for each in faults(journal)] == [
+        ("paused", -500, 800),
+        ("paused", 1_000, 2_003),
+        ("down: SIGKILL by kill-broker", 2_003, None),
+    ]
+
+
+def test_faults_that_commands_set_have_their_own_spans() -> None:
+    journal = MadeUpJournal()
+    fields = {"fault": 4, "kind": "link", "target": "1-2", "effect": "drops all messages"}
+    for at, event in ((100, "FaultSet"), (900, "FaultHealed")):
+        journal._did(at, "chaos", event, "", -1, fields)  # type: ignore[arg-type]
+    assert faults(journal) == [Fault("link 1-2", "drops all messages", 100, 900, 1, "link", "1-2")]
+
+
+def test_a_moved_clock_is_listed_at_its_moment() -> None:
+    journal = MadeUpJournal()
+    journal.coordinator(300, t.ClockAdvanced(604_800_000, 604_800_000))
+    [fault] = faults(journal)
+    assert (fault.subject, fault.begin_ms, fault.end_ms) == ("clock", 300, 300)
+
+
+def test_a_broker_that_was_removed_is_not_broken() -> None:
+    journal = MadeUpJournal()
+    journal.died(-900, 4)
+    journal._did(-800, "process", "Removed", "removed from the cluster", 4)
+    assert faults(journal) == []
+
+
+def test_faults_before_and_after_the_load_are_left_out() -> None:
+    journal = MadeUpJournal()
+    journal.paused(-900, 1)
+    journal.resumed(-500, 1)
+    journal.killed(20_000, 1)
+    assert faults(journal) == []
+
+
+def test_many_faults_that_follow_each_other_closely_become_one() -> None:
+    journal = MadeUpJournal()
+    count = 3 * bounds.FAULTS_MAX
+    for number in range(count):
+        at = number * 100 + (500_000 if number >= count // 2 else 0)
+        journal.paused(at, 1)
+        journal.resumed(at + 40, 1)
+    found = faults(journal, 1_200_000)
+    assert len(found) <= bounds.FAULTS_MAX
+    assert sum(fault.times for fault in found) == count
+    assert (found[0].begin_ms, found[-1].end_ms) == (0, 500_000 + (count - 1) * 100 + 40)
+    assert not any(fault.begin_ms < 400_000 < (fault.end_ms or 0) for fault in found)
+
+
+def test_a_command_takes_effect_when_its_fault_begins_on_the_time_line() -> None:
+    journal = MadeUpJournal()
+    journal.killed(500, 2)
+    journal.ready(2_100, 2)
+    journal.killed(2_500, 1)
+    _, fault = faults_during(journal.events, NOON_MS, 10_000, clock)
+    assert effect_ms(journal.events, NOON_MS + 2_000) == NOON_MS + fault.begin_ms
+    assert effect_ms(journal.events, NOON_MS + 3_000) == NOON_MS + 3_000
+    journal.ready(3_400, 1)
+    assert effect_ms(journal.events, NOON_MS + 3_000) == NOON_MS + 3_400

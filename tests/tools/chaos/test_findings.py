@@ -1,0 +1,252 @@
+"""Each anomaly gets the cause that the journal has for it."""
+
+from __future__ import annotations
+
+from kcluster.core import traces as t
+from kcluster.observe.process_history import UNKNOWN
+from kcluster.tools.chaos.judges import findings
+from kcluster.tools.chaos.judges.faults import Fault
+from kcluster.tools.chaos.judges.findings import Finding, ProducerGuarantees
+from kcluster.tools.chaos.judges.verdict import Place, Verdict
+from tests.support.client.made_up_journal import NOON_MS, MadeUpJournal, clock
+
+ONE = ProducerGuarantees(1, is_idempotent=False)
+ALL = ProducerGuarantees(-1, is_idempotent=True)
+
+
+def fault(subject: str, text: str, begin_ms: int, end_ms: int | None) -> Fault:
+    kind, target = subject.split()
+    return Fault(subject, text, begin_ms, end_ms, 1, text if kind == "broker" else kind, target)
+
+
+class Case:
+    """A load that began at noon, on a partition that broker 1 leads."""
+
+    def __init__(self, producer: ProducerGuarantees = ONE) -> None:
+        self.producer = producer
+        self.journal = MadeUpJournal()
+        self.verdict = Verdict()
+        self.journal.coordinator(-90, t.TopicCreated("orders", 2, 3))
+        self.journal.by(-80, 1, t.BecameLeader("orders", 0, 0, 0, 0))
+
+    def elect(
+        self, at: float, before: int, leader: int, epoch: int, end: int, source: str = "isr"
+    ) -> None:
+        """`before` is killed, and `leader` takes over with a log that ends at `end`."""
+        self.journal.killed(at - 10, before)
+        self.journal.coordinator(
+            at,
+            t.BrokerFenced(before, "died"),
+            t.Elected("orders", 0, before, leader, epoch, source, "died"),
+        )
+        self.journal.by(at + 5, leader, t.BecameLeader("orders", 0, epoch, end, end))
+
+    def lose(self, offsets: range, at_ms: int, brokers: tuple[int, ...] = ()) -> None:
+        for offset in offsets:
+            self.verdict.add("lost-write", "", Place(0, offset, brokers, at_ms))
+
+    def find(self, *faults: Fault) -> list[Finding]:
+        return findings.find(
+            self.verdict, "orders", self.producer, self.journal.events, NOON_MS, clock, faults
+        )
+
+    def texts(self) -> list[str]:
+        return [str(finding) for finding in self.find()]
+
+
+def test_a_loss_is_explained_by_the_election_of_a_shorter_log() -> None:
+    case = Case()
+    case.elect(5_000, 1, 3, 1, 812)
+    case.lose(range(812, 841), 4_500)
+    assert case.texts() == [
+        "orders-0, offsets 812 to 840 lost: broker 3 was elected (epoch 0 to 1) with a log that"
+        " ended at offset 812; the producer used acks=1: broker 1 was fenced 7.0 ms after its"
+        " process ended: SIGKILL by kill-broker"
+    ]
+
+
+def test_an_unclean_election_is_named() -> None:
+    case = Case(ALL)
+    case.elect(5_000, 1, 3, 1, 812, "unclean")
+    case.lose(range(812, 841), 4_500)
+    [finding] = case.find()
+    assert finding.causes[0] == "broker 3 was elected without being in sync (epoch 0 to 1)"
+
+
+def test_what_readers_notice_of_an_unclean_election_has_the_same_cause() -> None:
+    case = Case(ALL)
+    case.elect(5_000, 1, 3, 1, 812, "unclean")
+    case.elect(9_000, 3, 1, 2, 2_000, "unclean")
+    for offset in (500, 820, 2_000):
+        case.verdict.add("nonmonotonic-poll", "", Place(0, offset))
+    assert [(each.first_offset, each.causes[0]) for each in case.find()] == [
+        (500, UNKNOWN),
+        (820, "broker 3 was elected without being in sync (epoch 0 to 1)"),
+        (2_000, "broker 1 was elected without being in sync (epoch 1 to 2)"),
+    ]
+
+
+def test_records_at_the_same_offsets_are_told_apart_by_their_time() -> None:
+    case = Case()
+    case.elect(5_000, 1, 3, 1, 800)
+    case.elect(9_000, 3, 2, 2, 805)
+    case.lose(range(800, 830), 4_900)
+    case.lose(range(805, 815), 8_900)
+    assert [(each.first_offset, each.records, each.causes[0][:36]) for each in case.find()] == [
+        (800, 30, "broker 3 was elected (epoch 0 to 1) "),
+        (805, 10, "broker 2 was elected (epoch 1 to 2) "),
+    ]
+
+
+def test_an_acknowledgement_may_be_read_after_the_election() -> None:
+    case = Case()
+    case.elect(5_000, 1, 3, 1, 800)
+    case.lose(range(800, 810), 5_030)
+    assert "epoch 0 to 1" in case.texts()[0]
+
+
+def test_a_leader_that_did_not_know_of_its_successor_is_named() -> None:
+    case = Case()
+    case.journal.coordinator(5_000, t.Elected("orders", 0, 1, 3, 1, "preferred", "rebalance"))
+    case.journal.by(5_005, 3, t.BecameLeader("orders", 0, 1, 800, 800))
+    case.lose(range(800, 810), 4_900)
+    case.lose(range(810, 900), 7_000)
+    [finding] = case.find(fault("link 1/2,3,coordinator", "drops all messages", 4_000, 9_000))
+    assert finding.causes == [
+        "broker 3 was elected (epoch 0 to 1) with a log that ended at offset 800 (link"
+        " 1/2,3,coordinator drops all messages); broker 1 still took records; the producer used"
+        " acks=1",
+        "moved back automatically",
+    ]
+
+
+def test_a_cut_link_is_named_although_it_ended_before_the_last_acknowledgement() -> None:
+    case = Case()
+    case.journal.coordinator(5_000, t.Elected("orders", 0, 1, 3, 1, "preferred", "rebalance"))
+    case.journal.by(5_005, 3, t.BecameLeader("orders", 0, 1, 800, 800))
+    case.lose(range(800, 810), 4_900)
+    case.lose(range(810, 900), 9_400)
+    [finding] = case.find(fault("link 1/2,3,coordinator", "drops all messages", 4_000, 9_000))
+    assert "(link 1/2,3,coordinator drops all messages)" in finding.causes[0]
+
+
+def test_a_loss_names_the_faults_that_kept_the_records_from_the_new_leader() -> None:
+    case = Case()
+    case.elect(5_000, 1, 3, 1, 800)
+    case.lose(range(800, 810), 4_500)
+    [finding] = case.find(
+        fault("link 1-3", "ended earlier", 1_000, 2_000),
+        fault("link 2-3", "is between others", 4_000, None),
+        fault("disk 3", "delays writes", 4_000, None),
+        fault("broker 2", "paused", 4_000, 4_995),
+        fault("broker 3", "paused", 4_000, 4_995),
+    )
+    assert "ended at offset 800 (disk 3 delays writes; broker 3 paused);" in finding.causes[0]
+
+
+def test_all_faults_that_may_have_held_up_an_answer_are_named() -> None:
+    case = Case()
+    case.verdict.add("duplicate", "", Place(0, 300, (), 5_000, 290))
+    [finding] = case.find(
+        fault("request Produce", "fails", 1_000, None), fault("request Fetch", "fails", 2_000, None)
+    )
+    assert finding.causes[-1] == "request Produce fails; request Fetch fails"
+
+
+def test_a_leader_that_never_began_is_passed_over() -> None:
+    case = Case()
+    case.journal.killed(4_000, 1)
+    case.journal.coordinator(
+        4_010, t.BrokerFenced(1, "died"), t.Elected("orders", 0, 1, 2, 1, "isr", "died")
+    )
+    case.elect(5_000, 2, 3, 2, 800)
+    case.lose(range(800, 810), 3_900)
+    [finding] = case.find()
+    assert finding.causes == [
+        "broker 3 was elected (epoch 0 to 2) with a log that ended at offset 800; the producer used"
+        " acks=1",
+        "broker 1 was fenced 7.0 ms after its process ended",
+        "SIGKILL by kill-broker",
+    ]
+
+
+def test_a_loss_without_an_event_has_no_cause() -> None:
+    case = Case(ALL)
+    case.elect(5_000, 1, 3, 1, 2_000)
+    case.lose(range(100, 110), 900)
+    case.lose(range(110, 111), 900)
+    case.lose(range(500, 501), 900)
+    assert case.texts() == [
+        f"orders-0, offsets 100 to 110 lost: {UNKNOWN}",
+        f"orders-0, offset 500 lost: {UNKNOWN}",
+    ]
+
+
+def test_a_restore_of_a_snapshot_explains_a_loss() -> None:
+    case = Case(ALL)
+    text = "restores the cluster from snapshot before"
+    case.journal._did(4_990, "process", "Restored", text, 0)
+    case.elect(5_000, 1, 3, 1, 0)
+    case.lose(range(100), 900)
+    [finding] = case.find()
+    assert finding.causes == ["the supervisor restores the cluster from snapshot before"]
+
+
+def test_damage_explains_what_a_single_replica_lacks() -> None:
+    case = Case(ALL)
+    text = "orders-0 is damaged, so only its valid part is kept: bad CRC"
+    case.journal.by(100, 2, t.Warned("orders-01 is damaged", t.WarningKind.LOG_DAMAGED))
+    case.journal.by(200, 2, t.Warned(text, t.WarningKind.LOG_DAMAGED))
+    case.lose(range(10, 12), 50, (2,))
+    assert case.texts() == [
+        f"orders-0, offsets 10 to 11 lost on broker 2: broker 2 reported: {text}"
+    ]
+
+
+def test_a_repeated_record_is_explained_by_the_settings_of_the_producer() -> None:
+    case = Case()
+    case.elect(5_000, 1, 3, 1, 812)
+    for offset, first_copy in ((812, 811), (300, 290)):
+        case.verdict.add("duplicate", "", Place(0, offset, (), 5_100, first_copy))
+    assert [finding.causes[0] for finding in case.find()] == [
+        "the producer is not idempotent, and sent them again because the first answer was late",
+        "the producer is not idempotent, and sent them again when broker 3 led (epoch 0 to 1)",
+    ]
+    case.producer = ALL
+    assert all(finding.causes == [UNKNOWN] for finding in case.find())
+
+
+def test_a_repeated_record_is_explained_by_the_fault_that_held_up_the_answer() -> None:
+    case = Case()
+    case.verdict.add("duplicate", "", Place(0, 300, (), 50_000, 290))
+    faults = [
+        fault("broker 2", "paused", 1_000, 2_000),
+        fault("request Produce", "never answers", 40_000, 41_000),
+        fault("broker 3", "paused", 60_000, None),
+    ]
+    [finding] = case.find(*faults)
+    assert finding.causes[1:] == ["request Produce never answers"]
+
+
+def test_without_a_journal_only_the_settings_of_the_producer_are_known() -> None:
+    case = Case()
+    case.lose(range(5, 7), 100)
+    case.journal.events.clear()
+    assert case.texts() == ["orders-0, offsets 5 to 6 lost: the producer used acks=1"]
+    case.producer = ALL
+    assert case.texts() == ["orders-0, offsets 5 to 6 lost"]
+
+
+def test_findings_with_the_most_records_come_first() -> None:
+    case = Case(ALL)
+    for begin, end in ((3, 4), (9_000, 9_020), (40, 45)):
+        case.lose(range(begin, end), 10)
+    assert [finding.records for finding in case.find()] == [20, 5, 1]
+
+
+def test_partitions_with_unclean_elections_are_known() -> None:
+    case = Case()
+    case.elect(5_000, 1, 3, 1, 812, "unclean")
+    assert findings.without_promise(case.journal.events, "orders", NOON_MS) == {0}
+    assert findings.without_promise(case.journal.events, "orders", NOON_MS + 6_000) == frozenset()
+    assert findings.without_promise(case.journal.events, "clicks", NOON_MS) == frozenset()

@@ -1,0 +1,58 @@
+"""What is said about a leader that was killed while it was ahead of its followers."""
+
+from __future__ import annotations
+
+import pytest
+
+from kcluster.core import traces as t
+from kcluster.tools.chaos.leader_ahead import KilledAhead, _is_step
+from tests.support.client.made_up_journal import MadeUpJournal
+
+BEGIN = "broker 1, which led orders-0, was killed while brokers 2 and 3 did not copy from it"
+LED = "broker 2 leads now; its log ended at 984"
+
+
+@pytest.mark.parametrize(
+    ("seen", "texts"),
+    [
+        ((), []),
+        ((2, 984), [LED]),
+        (
+            (2, 984, 132),
+            [
+                LED,
+                "broker 1 is back, and has cut 132 records that only it had",
+                "with acks=1 they were confirmed before the kill, and are lost; with acks=all they"
+                " were not confirmed",
+            ],
+        ),
+        (
+            (2, 984, 0),
+            [
+                LED,
+                "broker 1 is back, and nothing is lost: it had no record that broker 2 lacked",
+                "records are lost only if a producer writes to orders-0 during the pause",
+            ],
+        ),
+        (
+            (1, 984, 0),
+            ["broker 1 leads again, as no follower could take over; nothing is lost"],
+        ),
+    ],
+)
+def test_each_step_has_a_sentence(seen: tuple[int, ...], texts: list[str]) -> None:
+    assert KilledAhead("orders", 0, 1, [2, 3], *seen).texts == [BEGIN, *texts]
+
+
+@pytest.mark.parametrize(("end_offset", "lost"), [(984, 0), (990, 6)])
+def test_the_loss_is_known_when_the_isr_is_reported_before_the_truncation(
+    end_offset: int, lost: int
+) -> None:
+    journal = MadeUpJournal()
+    journal.by(1, 2, t.BecameLeader("orders", 0, 1, 984))
+    journal.by(2, 1, t.LogRecovered("orders", 0, end_offset, 0))
+    journal.coordinator(3, t.IsrExpanded("orders", 0, [2, 3], [1, 2, 3]))
+    happened = KilledAhead("orders", 0, 1, [2, 3])
+    for event in journal.events:
+        _is_step(happened, event, 0)
+    assert happened.lost == lost

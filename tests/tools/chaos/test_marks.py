@@ -1,0 +1,28 @@
+from __future__ import annotations
+
+from kcluster.core import traces as t
+from kcluster.tools.chaos.judges.findings import Finding
+from kcluster.tools.chaos.judges.marks import marks_of
+from tests.support.client.made_up_journal import NOON_MS, MadeUpJournal
+
+
+def test_elections_at_the_same_time_become_one_mark() -> None:
+    journal = MadeUpJournal()
+    for at in (1_000, 1_001, 9_000):
+        journal.coordinator(
+            at,
+            *(t.Elected("orders", part, 1, 2, 1, "isr", "died") for part in range(3)),
+            t.Elected("clicks", 0, 1, 2, 1, "isr", "died"),
+            t.IsrShrunk("orders", 0, [1, 2], [2], "died"),
+        )
+    losses = [
+        Finding("lost-write", 0, 7, 9, 3, [], f"loss {at_ms}", [], at_ms)
+        for at_ms in (8_001, 8_000, -1)
+    ]
+    found = marks_of(journal.events, losses, "orders", NOON_MS, 60_000)
+    assert [(each.at_ms, each.type, each.events) for each in found] == [
+        (1_000, "election", 6), (1_000, "isr", 2), (8_000, "anomaly", 2), (9_000, "election", 3),
+        (9_000, "isr", 1),
+    ]  # fmt: skip
+    assert found[0].text == "orders-0: leader 1 → 2, epoch 1"
+    assert found[2].text == "loss 8000"

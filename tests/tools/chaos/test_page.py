@@ -1,0 +1,71 @@
+from __future__ import annotations
+
+from html.parser import HTMLParser
+
+import pytest
+
+from kcluster.tools.chaos.reports import html_page
+from tests.support.chaos.reports import HOSTILE, largest, lost, small
+
+VOID = {"meta"}
+MAY_STAY_OPEN = {"li"}
+
+
+class Page(HTMLParser):
+    """Fails when tags are not closed in their order, and collects texts and attributes."""
+
+    def __init__(self, document: str) -> None:
+        super().__init__()
+        self.tags: set[str] = set()
+        self.texts: list[str] = []
+        self.attributes: set[str] = set()
+        self._open: list[str] = []
+        self.feed(document)
+        self.close()
+        assert self._open == []
+
+    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+        self.tags.add(tag)
+        self.attributes |= {name for name, _ in attrs}
+        if tag not in VOID | MAY_STAY_OPEN:
+            self._open.append(tag)
+
+    def handle_startendtag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+        self.tags.add(tag)
+        self.attributes |= {name for name, _ in attrs}
+
+    def handle_endtag(self, tag: str) -> None:
+        assert self._open.pop() == tag
+
+    def handle_data(self, data: str) -> None:
+        self.texts.append(data)
+
+
+def test_a_page_names_what_was_lost_and_why() -> None:
+    texts = Page(html_page.document(lost())).texts
+    for wanted in ("A guarantee was broken", "orders-0, offset 7 lost", "broker 3 was elected"):
+        assert wanted in texts
+
+
+def test_text_of_clients_stays_text() -> None:
+    found = Page(html_page.document(largest(HOSTILE)))
+    assert found.tags.isdisjoint({"script", "link", "img", "iframe", "a"})
+    assert not any(name.startswith("on") or name in ("src", "href") for name in found.attributes)
+    shown = HOSTILE.replace("\x00", "\ufffd").replace("\x1b", "\ufffd").replace("\u202e", "\ufffd")
+    assert shown in found.texts
+
+
+def test_a_page_loads_nothing() -> None:
+    document = html_page.document(largest("orders-0"))
+    assert "default-src 'none'" in document
+    assert "url(" not in document and "@import" not in document
+    assert document.count("http") == document.count('xmlns="http://www.w3.org/2000/svg"') + 1
+
+
+@pytest.mark.parametrize("text", ["orders-0: leader 1 → 2, epoch 6 → 7", "&" * 10_000])
+def test_the_size_of_a_page_has_a_limit(text: str) -> None:
+    assert len(html_page.document(largest(text)).encode()) < html_page.SIZE_MAX
+
+
+def test_a_report_of_an_earlier_release_has_a_page_without_a_time_line() -> None:
+    assert "svg" not in Page(html_page.document(small("incomplete"))).tags

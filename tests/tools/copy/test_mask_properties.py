@@ -1,0 +1,165 @@
+"""Random records, in all formats and shapes, against random rules."""
+
+from __future__ import annotations
+
+import base64
+import itertools
+import json
+from collections.abc import Callable, Iterator
+from random import Random
+from typing import Any
+
+import pytest
+from hypothesis import HealthCheck, given, settings
+from hypothesis import strategies as st
+
+from kcluster.errors import UsageError
+from kcluster.registry import values
+from kcluster.registry.client import Entry
+from kcluster.registry.formats.schema import SchemaType
+from kcluster.wire.records.batches import Record
+from tests.support.copy.masking import Read, masked
+from tests.support.registry.direct import Direct
+
+NAMES = ["id", "email", "first_name", "customer", "items", "note", "address", "data"]
+Path = tuple[str, ...]
+
+
+def tree(chance: Random, numbers: Iterator[int], depth: int = 0) -> dict[str, Any]:
+    """An object whose texts all differ."""
+    fields: dict[str, Any] = {}
+    for name in chance.sample(NAMES, chance.randint(1, 4)):
+        if depth < 2 and chance.random() < 0.4:
+            inner = tree(chance, numbers, depth + 1)
+            fields[name] = chance.choice([inner, [inner]])
+        else:
+            fields[name] = f"text{next(numbers)}x"
+    return fields
+
+
+def leaves(value: Any, path: Path = ()) -> list[tuple[Path, str]]:
+    if isinstance(value, list):
+        return [leaf for item in value for leaf in leaves(item, path)]
+    if isinstance(value, dict):
+        return [leaf for name, item in value.items() for leaf in leaves(item, (*path, name))]
+    return [(path, value)]
+
+
+def java(value: Any) -> str:
+    if isinstance(value, dict):
+        return f"Row({', '.join(f'{name}={java(item)}' for name, item in value.items())})"
+    return f"[{', '.join(map(java, value))}]" if isinstance(value, list) else value
+
+
+CLEAR_SHAPES: list[Callable[[Any], Any]] = [
+    json.dumps,
+    lambda value: json.dumps(json.dumps(value)),
+    lambda value: {".".join(path): text for path, text in leaves(value)},
+    lambda value: {"schema": {"name": "row"}, "payload": value},
+    lambda value: {"specversion": "1.0", "data": value},
+    lambda value: {"op": "u", "before": value, "after": json.dumps(value)},
+    lambda value: {"wrapped": {"event": value}},
+    lambda value: {"Message": json.dumps(value)},
+    lambda value: [value, {"event": value}],
+]
+UNCLEAR_SHAPES: list[Callable[[Any], Any]] = [
+    java,
+    lambda value: {"line": java(value)},
+    lambda value: {"line": str(value)},
+    lambda value: {"body": base64.b64encode(json.dumps(value).encode()).decode()},
+]
+
+
+def reshaped(chance: Random, value: Any, shapes: list[Callable[[Any], Any]]) -> Any:
+    """Give the value, or one of the objects in it, another shape."""
+    if isinstance(value, list):
+        return [reshaped(chance, item, shapes) for item in value]
+    inner = [name for name, item in value.items() if not isinstance(item, str)]
+    if inner and chance.random() < 0.5:
+        name = chance.choice(inner)
+        return value | {name: reshaped(chance, value[name], shapes)}
+    return chance.choice(shapes)(value)
+
+
+def avro_type(value: Any, numbers: Iterator[int]) -> object:
+    if isinstance(value, str):
+        return ["null", "string"]
+    if isinstance(value, list):
+        return {"type": "array", "items": avro_type(value[0], numbers)}
+    fields = [{"name": name, "type": avro_type(item, numbers)} for name, item in value.items()]
+    return {"type": "record", "name": f"R{next(numbers)}", "fields": fields}
+
+
+def proto_body(value: dict[str, Any]) -> str:
+    lines = []
+    for number, (name, item) in enumerate(value.items(), 1):
+        label, one = ("repeated ", item[0]) if isinstance(item, list) else ("", item)
+        kind = "string" if isinstance(one, str) else f"M{number}"
+        lines.append(f"{label}{kind} {name} = {number};")
+        if isinstance(one, dict):
+            lines.append(f"message {kind} {{ {proto_body(one)} }}")
+    return " ".join(lines)
+
+
+def has_schema(value: Any) -> bool:
+    """Whether Avro and Protobuf can have this value."""
+    if isinstance(value, list):
+        return len(value) == 1 and not isinstance(value[0], list) and has_schema(value[0])
+    return isinstance(value, str) or all(x.isidentifier() and has_schema(value[x]) for x in value)
+
+
+def encoded(registry: Direct, kind: SchemaType | None, value: Any) -> bytes:
+    if kind is None or not (isinstance(value, dict) and has_schema(value)):
+        return json.dumps(value).encode()
+    text = "{}"
+    if kind is SchemaType.AVRO:
+        text = json.dumps(avro_type(value, itertools.count()))
+    elif kind is SchemaType.PROTOBUF:
+        text = f'syntax = "proto3"; message A {{ {proto_body(value)} }}'
+    entry = registry.register(f"type{len(registry.subjects())}", Entry(text, kind))
+    return values.encode(registry.parsed(entry)[0], entry.id or 0, value)
+
+
+@pytest.mark.parametrize(
+    ("kind", "examples"),
+    [(None, 400), (SchemaType.JSON, 30), (SchemaType.AVRO, 40), (SchemaType.PROTOBUF, 4)],
+)
+def test_no_named_value_arrives_in_clear_and_records_that_fit_always_arrive(
+    read: Read, kind: SchemaType | None, examples: int
+) -> None:
+    @settings(max_examples=examples, suppress_health_check=list(HealthCheck))
+    @given(st.integers(0, 2**32))
+    def check(seed: int) -> None:
+        chance, registry = Random(seed), Direct()
+        value = tree(chance, itertools.count())
+        some = chance.choices([path for path, _ in leaves(value)], k=chance.randint(1, 3))
+        paths = {path[: chance.randint(1, len(path))] for path in some}
+        part, kinds = chance.choice(["key", "value"]), ["text", "email", "name", "constant:-"]
+        rules = [f'"{part}.{".".join(path)}" = "{chance.choice(kinds)}"' for path in sorted(paths)]
+        masks = read("\n".join(["[t]", *rules]), registry)
+        named = {x for path, x in leaves(value) if any(path[: len(y)] == y for y in paths)}
+
+        def copied(value: Any) -> bytes:
+            original = Record(**{part: encoded(registry, kind, value)})
+            return getattr(masked(masks, original), part)
+
+        arrived = copied(value)
+        assert not [text for text in named if text.encode() in arrived]
+        others = [text for path, text in leaves(value) if text not in named and "data" not in path]
+        assert all(text.encode() in arrived for text in others)
+
+        # A field with the name of a payload can make a shape ambiguous, and so stop the copy.
+        clear = value if any("data" in x for x in paths) else reshaped(chance, value, CLEAR_SHAPES)
+        arrived = copied(clear)
+        assert not [text for text in named if text.encode() in arrived], (rules, clear)
+
+        unclear = reshaped(chance, value, UNCLEAR_SHAPES)
+        try:
+            arrived = copied(unclear)
+        except UsageError:
+            return
+        hidden = [x for _, x in leaves(unclear) if x.startswith("eyJ") and x.encode() in arrived]
+        arrived += b"".join(map(base64.b64decode, hidden))
+        assert not [text for text in named if text.encode() in arrived], (rules, unclear)
+
+    check()
