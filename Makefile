@@ -144,7 +144,7 @@ fuzz: $(FUZZ_READY)
 
 # How many seeds it takes to notice each historical bug.
 mutants: $(TEST_READY)
-	$(PY) -m kcluster.sim.mutants.catalog
+	$(PY) -m kcluster.sim.mutants
 
 # Of the screen, of a real cluster: examples/screenshots/*.svg.
 screenshots: $(RUN_READY)

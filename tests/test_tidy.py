@@ -34,7 +34,7 @@ KNOW_EACH_OTHER = {
 UNSORTED = ("kcluster.world.",)
 """Packages in which further modules import each other."""
 
-PURE = ("core", "wire", "check", "model.py", "config", "limits.py", "errors.py")
+PURE = ("core", "wire", "check", "basics/model.py", "config", "basics/limits.py", "errors.py")
 IMPURE_MODULES = {
     "os", "socket", "time", "asyncio", "threading", "zmq", "selectors", "subprocess", "uuid",
     "datetime", "secrets", "pathlib", "tempfile", "signal",

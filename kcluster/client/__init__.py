@@ -130,9 +130,9 @@ _NAMES: Final = {
     "client.async_share_consumer": "AsyncShareConsumer",
     "client.asynchronous": "AsyncAdmin AsyncConsumer AsyncProducer",
     "client.consumer": "Consumer",
-    "client.driver": "Arrived Lost Transport",
+    "client.runners.driver": "Arrived Lost Transport",
     "client.producer": "Producer",
-    "client.security": "ClientSecurity",
+    "client.security.settings": "ClientSecurity",
     "client.share_consumer": "ShareConsumer",
     "client.transactions": "AsyncTransaction Transaction",
     "client_core.admin": "Ask Operation Pause",
@@ -156,13 +156,13 @@ _NAMES: Final = {
         "ApiError ArgumentError AuthenticationFailed ErrorCode ProducerFailed ProducerFenced"
         " TransactionAborted UsageError"
     ),
-    "model": "TopicPartition",
+    "basics.model": "TopicPartition",
     "wire.acl": "Acl AclFilter",
     "client_core.security_operations": "AclOperation AclPermissionType PatternType ResourceType",
-    "wire.compression": "Compression",
-    "wire.message": "Message",
+    "wire.records.compression": "Compression",
+    "wire.codec.message": "Message",
     "wire.messages.share_acknowledge": "AcknowledgeType",
-    "wire.records": "Header Record",
+    "wire.records.batches": "Header Record",
 }
 _MODULES: Final = {name: f"kcluster.{at}" for at, names in _NAMES.items() for name in names.split()}
 """The module of each public name. A module is imported when one of its names is first used, so that

@@ -1,8 +1,8 @@
 """`python -m kcluster.processes` runs a supervisor, from its start to its exit.
 
 The program that starts it (the command line, the library or a test) writes a request to it as one
-line of JSON, and reads lines of progress: see `wire/bus/control.py`. It may start the supervisor before
-it knows the request, because the imports take longer than parsing a command line.
+line of JSON, and reads lines of progress: see `wire/bus/control.py`. It may start the supervisor
+before it knows the request, because the imports take longer than parsing a command line.
 """
 
 from __future__ import annotations

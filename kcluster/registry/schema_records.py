@@ -95,7 +95,7 @@ def encoding_parser(
 def _entry(client: RegistryClient, name: str, subject: str, note: Callable[[str], None]) -> Entry:
     """The schema that `name` stands for: the latest version of a subject, or a file, which is
     registered under `subject`."""
-    from kcluster.registry.schema_files import ENDINGS, SchemaFiles
+    from kcluster.registry.schema_files import ENDINGS, SchemaFiles  # noqa: PLC0415 - rare
 
     path, version = Path(name), None
     # The subject of a Protobuf file that others import often has the ending, too.

@@ -186,7 +186,7 @@ class Store:
         while (admin := self._admin) is None:
             try:
                 patience = Timeouts(request_ms=topic.REQUEST_MS)
-                self._admin = admin_for(self._connect(), timeouts=patience)
+                self._admin = admin_for(self._connect(), patience=patience)
             except UsageError:
                 if deadline.left_ms < 2000 * RETRY_S:
                     raise

@@ -43,7 +43,8 @@ def header(trial: Trial) -> Header:
 
 
 SIMULATED: Final = (
-    "errors.py", "model.py", "limits.py", "config", "wire", "client_core", "core", "check", "sim",
+    "errors.py", "basics/model.py", "basics/limits.py", "config", "wire", "client_core", "core",
+    "check", "sim",
 )  # fmt: skip
 """Modules and packages of which a change may alter the outcome of a seed."""
 

@@ -248,7 +248,8 @@ def is_ephemeral_directory(directory: Path) -> bool:
 
 
 def ephemeral_bases() -> list[str]:
-    """The directories in which `processes/datadir/temporary.py` creates those of ephemeral clusters."""
+    """The directories in which `processes/datadir/temporary.py` creates those of ephemeral
+    clusters."""
     import tempfile  # noqa: PLC0415 - takes 10 ms, and few commands need it
 
     return list(dict.fromkeys((tempfile.gettempdir(), "/tmp", MEMORY)))

@@ -14,10 +14,10 @@ renamed, also syncs the directories above it (INV-18).
 loop's thread, because a write to the page cache is faster than a switch between threads. Deletions
 that no operation waits for run in another thread, which also closes replaced files.
 
-**Snapshots** (`processes/datadir/snapshot_files.py`) share files with this disk through hard links. A file
-with several links is replaced by a copy before it is changed. A snapshot links no file that may be
-appended to, so a file that was once found to have one link needs no further check before an append,
-unless it is truncated. Other operations replace a file or change only its name.
+**Snapshots** (`processes/datadir/snapshot_files.py`) share files with this disk through hard links.
+A file with several links is replaced by a copy before it is changed. A snapshot links no file that
+may be appended to, so a file that was once found to have one link needs no further check before an
+append, unless it is truncated. Other operations replace a file or change only its name.
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ def test_a_new_process_has_the_standard_library_and_the_same_kcluster(
         interpreter.command("show", "--all"), env=interpreter.environment(), capture_output=True,
         text=True, check=False,
     )  # fmt: skip
-    found = Path(interpreter.__file__).with_name("__init__.py")
+    found = Path(interpreter.__file__).parents[1] / "__init__.py"
     assert (done.stdout, done.stderr) == (f"<class 'queue.Queue'> {found} ['--all']\n", "")
 
 
@@ -36,7 +36,7 @@ def test_the_search_path_needs_no_working_directory(
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", ["", "/packages"])
     tmp_path.rmdir()
-    assert repr([str(Path(interpreter.__file__).parents[1]), "/packages"]) in str(
+    assert repr([str(Path(interpreter.__file__).parents[2]), "/packages"]) in str(
         interpreter.command("show")
     )
 

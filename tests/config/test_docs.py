@@ -10,10 +10,9 @@ from pathlib import Path
 from kcluster.config import BROKER_SETTINGS, TOPIC_SETTINGS, Definition
 from kcluster.config.brokers import SYNONYMS
 from kcluster.config.groups import GROUP_SETTINGS
-from tests.support.config.kafka_defaults import DEFAULTS
+from tests.support.config.kafka_defaults import DEFAULTS, KAFKA
 
 PAGE = Path(__file__).parents[2] / "docs" / "settings.md"
-KAFKA = Path(__file__).parents[1] / "core" / "broker" / "apis" / "kafka_configs.txt"
 
 
 def rows(*cells: Iterable[str]) -> str:

@@ -13,11 +13,14 @@ import pytest
 
 from tests.support.live.clusters import LiveCluster, cluster, group_brokers, shared_cluster, topic
 
-__all__ = ["shared_cluster", "group_brokers", "topic", "cluster"]
+__all__ = ["cluster", "group_brokers", "shared_cluster", "topic"]
 
+HERE = Path(__file__).parent
 LONG_FILES = {
-    Path(__file__).with_name(f"test_{name}.py")
-    for name in ("docs", "top", "stock_clients", "produce_and_consume")
+    HERE / "commands" / "test_docs.py",
+    HERE / "commands" / "test_produce_and_consume.py",
+    HERE / "brokers" / "test_stock_clients.py",
+    HERE / "tui" / "test_top.py",
 }
 
 

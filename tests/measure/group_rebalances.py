@@ -10,7 +10,8 @@
     python -m tests.measure.group_rebalances --client java --bootstrap HOST:PORT --peer-script FILE
                                                        any other Kafka cluster, for comparison
 
-`tests/support/live/group_run.py` describes a run and its report, which is printed as one JSON object a run.
+`tests/support/live/group_run.py` describes a run and its report, which is printed as one JSON
+object a run.
 
 Kills in quick succession tell more of a client than of the cluster. When librdkafka loses a broker
 that it connected to less than 10 s before, it waits up to 10 s until it tries again, and its

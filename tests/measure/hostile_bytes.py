@@ -5,8 +5,8 @@
                                                                any Kafka brokers
     python -m tests.measure.hostile_bytes --only slow --slow 4000
 
-`tests/support/live/hostile.py` describes the client and the course of each input. Prints one JSON object.
-Ends with 11 when an input got an answer that its table does not allow.
+`tests/support/live/hostile.py` describes the client and the course of each input. Prints one JSON
+object. Ends with 11 when an input got an answer that its table does not allow.
 """
 
 from __future__ import annotations

@@ -4,12 +4,12 @@ For each mutant there is a seed that is known to notice it, or a story, or both.
 many steps run in `make test-long`. `make mutants` searches for new seeds, and writes them into
 `mutant_seeds.json`:
 
-    python -m kcluster.sim.mutants.catalog --pin tests/sim/mutant_seeds.json
+    python -m kcluster.sim.mutants --pin tests/sim/mutant_seeds.json
 
 A change of a state machine changes the course of all seeds. This finds new seeds for the mutants
 that their old ones no longer notice:
 
-    python -m kcluster.sim.mutants.catalog --pin tests/sim/mutant_seeds.json --lost --starts 1
+    python -m kcluster.sim.mutants --pin tests/sim/mutant_seeds.json --lost --starts 1
 """
 
 import json

@@ -1,4 +1,5 @@
-"""Has the server of `tests/support/commands.py` run a command with the standard streams of this process.
+"""Has the server of `tests/support/commands.py` run a command with the standard streams of this
+process.
 
 python -IS command_client.py SOCKET WORD...
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import tracemalloc
 
 import pytest
-from hypothesis import given, st
+from hypothesis import given
+from hypothesis import strategies as st
 
 from kcluster.errors import RemoteProtocolError
 from kcluster.wire.records import skim as record_skim

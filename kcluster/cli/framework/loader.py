@@ -20,12 +20,13 @@ MODULES: Final = {
     **dict.fromkeys(("down", "purge", "forget", "ls", "version"), "clusters"),
     **dict.fromkeys(("start-broker", "stop-broker", "restart-broker"), "brokers"),
     **dict.fromkeys(("pause-broker", "resume-broker", "add-broker"), "brokers"),
+    "groups": "group_ls_alias",
     "kill-broker": "kill",
     "remove-broker": "remove",
     "dump-segment": "dump",
     "elect-leaders": "elect",
 }
-"""The modules in `kcluster.cli` of those commands that are not in the module with their name."""
+"""The modules in `cli/commands/` of those commands that are not in the module with their name."""
 
 
 def commands(name: str = "") -> Any:
@@ -47,7 +48,7 @@ def commands(name: str = "") -> Any:
     app.callback()(lambda: None)  # without it, Typer makes no group of a single command
     wanted = [name] if name in COMMANDS else COMMANDS
     for module in dict.fromkeys(MODULES.get(each, each) for each in wanted):
-        app.add_typer(importlib.import_module(f"kcluster.cli.{module}").app)
+        app.add_typer(importlib.import_module(f"kcluster.cli.commands.{module}").app)
     additions: parameters.Additions = {
         **dict.fromkeys(changes.QUESTIONS, changes.options),
         **dict.fromkeys(("bootstrap", "second"), connection_options.options),

@@ -1,4 +1,5 @@
-"""Reads the values of all options that are numbers, in the forms of `kcluster/basics/quantities.py`.
+"""Reads the values of all options that are numbers, in the forms of
+`kcluster/basics/quantities.py`.
 
 The metavar of an option decides which one: BYTES or SIZE, SECONDS, or else a count.
 """

@@ -60,7 +60,8 @@ class Peers:
     # --- messages and metadata ------------------------------------------------------------
 
     def is_from_running_process(self, event: Received, turn: Turn) -> bool:
-        """False for a message that an incarnation sent before it ended (see `wire/bus/servers.py`)."""
+        """False for a message that an incarnation sent before it ended (see
+        `wire/bus/servers.py`)."""
         source = event.source
         if source < 0 and source != COORDINATOR:  # the supervisor, or a control connection
             return True

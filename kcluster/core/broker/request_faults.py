@@ -1,4 +1,5 @@
-"""Lets requests of clients fail on demand: see `RequestFault` in `kcluster/wire/bus/request_fault.py`.
+"""Lets requests of clients fail on demand: see `RequestFault` in
+`kcluster/wire/bus/request_fault.py`.
 
     request -> RequestFaults.begin -> refused, late or ignored: no handler sees it, or only later
                                   `-> handler -> response -> FaultyResponse: an error, late, or none

@@ -2,7 +2,7 @@
 
 A mutant puts a historical bug back into the code. A simulation that runs with it must fail.
 
-    python -m kcluster.sim.mutants.catalog [NAME ...]     count the seeds until each mutant is caught
+    python -m kcluster.sim.mutants [NAME ...]     count the seeds until each mutant is caught
                               --markdown          print the result as a table
                               --pin FILE          write down the cheapest seed for each mutant
                               --pin FILE --lost   only for mutants that their seed in FILE misses
@@ -323,7 +323,3 @@ def main() -> int:
         for bug in INEXPRESSIBLE:
             _print(reason(bug))
     return 0 if all(each.catch is not None for each in everything) else 1
-
-
-if __name__ == "__main__":
-    sys.exit(main())

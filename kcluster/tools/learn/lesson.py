@@ -23,7 +23,8 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     until: list[RawCondition]
     """What has to happen, one after the other, before the step is done."""
     run: str | list[str] = ""
-    """The commands that the key x runs, one after the other: see `kcluster/tools/learn/commands.py`."""
+    """The commands that the key x runs, one after the other: see
+    `kcluster/tools/learn/commands.py`."""
     then: str = ""
     """What has happened, with the figures of this cluster."""
 

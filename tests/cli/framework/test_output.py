@@ -46,10 +46,10 @@ def test_json_keeps_the_real_value(
 def test_no_command_prints_past_output_or_gives_it_several_lines_as_one() -> None:
     one_line = {f"output.{name}" for name in ("data", "line", "note", "tick", "live")}
     printing = set()
-    for path in Path(output.__file__).parent.glob("*.py"):
+    for path in Path(output.__file__).parents[1].rglob("*.py"):
         for node in ast.walk(ast.parse(path.read_text())):
             called = ast.unparse(node.func) if isinstance(node, ast.Call) else ""
             assert called not in one_line or "\\n" not in ast.unparse(node), (path, node.lineno)
             if called in ("print", "sys.stdout.write", "sys.stderr.write"):
                 printing.add(path.stem)
-    assert printing <= {"output", "main", "complete", "up"}
+    assert printing <= {"output", "main", "completion_candidates", "up"}

@@ -11,7 +11,8 @@ A program gets one command a line on its standard input, and carries out all of 
     NAME produce without idempotence
     NAME consume                        reads a record in the group NAME, and commits its offset
 
-NAME is also the client id. The programs print each result as `tests/compat/clients/__init__.py` describes.
+NAME is also the client id. The programs print each result as `tests/compat/clients/__init__.py`
+describes.
 """
 
 from __future__ import annotations

@@ -3,8 +3,8 @@ it gets from Apache Kafka.
 
 Its program writes and reads as the user alice, who may use only the topic `PREFIX.records` and the
 group `PREFIX.group`. It finds its login in the environment variables of `kcluster env`, and prints
-the results of its steps as `tests/compat/clients/__init__.py` describes. With OAUTHBEARER, the password is
-a token.
+the results of its steps as `tests/compat/clients/__init__.py` describes. With OAUTHBEARER, the
+password is a token.
 """
 
 from __future__ import annotations

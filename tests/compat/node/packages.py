@@ -1,4 +1,5 @@
-"""Node's client libraries, by npm, in the exact versions of `tests/support/live/members/package.json`."""
+"""Node's client libraries, by npm, in the exact versions of
+`tests/support/live/members/package.json`."""
 
 from __future__ import annotations
 
@@ -10,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-SOURCES = Path(__file__).parents[2] / "live" / "members"
+SOURCES = Path(__file__).parents[2] / "support" / "live" / "members"
 INSTALL_S = 300
 
 

@@ -1,6 +1,7 @@
 """Directories that released versions have written.
 
-tests/compat/released/format-1.tar.xz     three brokers, all killed. Its topic `plain` has 3 partitions
+tests/compat/released/format-1.tar.xz     three brokers, all killed. Its topic `plain` has 3
+partitions
                                    and 3,000 records; written by commit fda6bd7
 """
 
@@ -19,7 +20,7 @@ from tests.support.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 
-RELEASED = Path(__file__).parents[2] / "released"
+RELEASED = Path(__file__).parent
 NAME = "ceo"
 """Of the cluster in the archive."""
 

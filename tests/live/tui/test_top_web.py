@@ -1,4 +1,5 @@
-"""`kcluster top --web` with its real screen. `tests/compat/browser` has the tests with a browser."""
+"""`kcluster top --web` with its real screen. `tests/compat/browser` has the tests with a
+browser."""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
+KAFKA = Path(__file__).with_name("kafka_configs.txt")
+
 DEFAULTS = {
     "broker.heartbeat.interval.ms": "1000",
     "broker.session.timeout.ms": "3000",

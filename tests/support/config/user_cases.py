@@ -1,4 +1,5 @@
-"""Settings that name users, with Kafka's answers. tests/compat/java/test_authentication_rules.py asks Kafka."""
+"""Settings that name users, with Kafka's answers. tests/compat/java/test_authentication_rules.py
+asks Kafka."""
 
 from __future__ import annotations
 

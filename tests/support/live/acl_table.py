@@ -1,9 +1,9 @@
 """What a user may do with each API under many sets of ACLs, asked of any Kafka broker.
 
-`kafka_rights.jsonl` has the answers of Apache Kafka 4.3.1. To record them again, start it with a
+`kafka_acls.jsonl` has the answers of Apache Kafka 4.3.1. To record them again, start it with a
 listener for PLAIN (user and password `alice`), and one where everybody is a super user:
 
-    python -m tests.support.live.acl_table OPEN_HOST:PORT SASL_HOST:PORT > tests/support/live/kafka_acls.jsonl
+    python -m tests.support.live.acl_table OPEN_HOST:PORT SASL_HOST:PORT > kafka_acls.jsonl
 """
 
 from __future__ import annotations
@@ -484,7 +484,7 @@ def record(ask: Ask, user: Client) -> None:
 
 def recorded() -> Iterator[tuple[str, str, dict[str, Any]]]:
     """What `table` gives for Apache Kafka."""
-    for line in Path(__file__).with_name("kafka_rights.jsonl").read_text().splitlines():
+    for line in Path(__file__).with_name("kafka_acls.jsonl").read_text().splitlines():
         row = json.loads(line)
         for answer in row["answers"]:
             for rules in answer.pop("with"):

@@ -4,4 +4,4 @@ from __future__ import annotations
 
 from pathlib import Path
 
-PROJECTS = Path(__file__).parent / "projects"
+PROJECTS = Path(__file__).parents[2] / "pytest_plugin" / "projects"

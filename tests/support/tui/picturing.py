@@ -14,7 +14,7 @@ from kcluster.tui.view import View
 from kcluster.tui.widgets.dialog import Dialog
 from kcluster.tui.widgets.lines import Line
 
-GOLDEN = Path(__file__).parent / "golden"
+GOLDEN = Path(__file__).parents[2] / "tui" / "golden"
 
 
 def text_of(app: Top) -> str:

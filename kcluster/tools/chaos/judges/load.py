@@ -124,7 +124,7 @@ def judge_load(
     begun_ms, samples = load.meter.begun_ms, load.meter.sampler.samples()
     until_ms = samples.until_ms(settings.seconds)
     faults = faults_during(events, begun_ms, until_ms, time_of_day)
-    producer = findings.ProducerGuarantees(settings.acks, settings.enable_idempotence)
+    producer = findings.ProducerGuarantees(settings.acks, settings.is_idempotent)
     found = findings.find(verdict, plan.topic, producer, events, begun_ms, time_of_day, faults)
     marks = marks_of(events, found, plan.topic, begun_ms, until_ms)
     notes = [*load.notes]

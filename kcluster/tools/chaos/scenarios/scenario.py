@@ -30,7 +30,7 @@ from kcluster.errors import InvalidInput, UsageError
 from kcluster.observe.files.encodings import decoded
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
 
-SHIPPED: Final = Path(__file__).with_name("scenarios")
+SHIPPED: Final = Path(__file__).with_name("shipped")
 """The directory of the scenarios that belong to kcluster."""
 
 ROLES: Final = {

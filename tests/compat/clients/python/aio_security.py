@@ -1,4 +1,5 @@
-"""What a user of aiokafka gets in a cluster with sign-in: see `tests/compat/clients/test_security.py`."""
+"""What a user of aiokafka gets in a cluster with sign-in: see
+`tests/compat/clients/test_security.py`."""
 
 from __future__ import annotations
 

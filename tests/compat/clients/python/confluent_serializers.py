@@ -1,4 +1,5 @@
-"""The serializers of confluent-kafka. `tests/compat/clients/test_serializers.py` describes the cases."""
+"""The serializers of confluent-kafka. `tests/compat/clients/test_serializers.py` describes the
+cases."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""What the Python programs share: the lines they print. `tests/compat/clients/__init__.py` describes them.
+"""What the Python programs share: the lines they print. `tests/compat/clients/__init__.py`
+describes them.
 
 This file and the programs run with the Python and the packages of a client's release, without
 kcluster."""

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 
 from kcluster.core.broker.apis import describe_configs
@@ -12,7 +10,7 @@ from kcluster.wire.messages.describe_configs import (
     DescribeConfigsResource,
     DescribeConfigsResourceResult,
 )
-from tests.support.config.kafka_defaults import DEFAULTS
+from tests.support.config.kafka_defaults import DEFAULTS, KAFKA
 from tests.support.core.broker.apis.fake_broker import FakeBroker, ask
 
 RESOURCES = {
@@ -46,7 +44,7 @@ def line(config: DescribeConfigsResourceResult) -> str:
 
 def expected(resource: str) -> list[str]:
     """Kafka's expected lines, with the intended differences."""
-    whole = Path(__file__).with_name("kafka_configs.txt").read_text()
+    whole = KAFKA.read_text()
     lines = whole.partition(f"[{resource}]\n")[2].partition("\n\n")[0].splitlines()
     assert lines
     found = []

@@ -1,4 +1,5 @@
-"""Tokens, and the users that Kafka takes them for. tests/compat/java/test_tokens.py asks Kafka itself."""
+"""Tokens, and the users that Kafka takes them for. tests/compat/java/test_tokens.py asks Kafka
+itself."""
 
 from __future__ import annotations
 
