@@ -7,7 +7,7 @@ real also when kcluster is imported while the clock stands still, and cost what 
 
 Code that runs in the program of a user takes them from here for deadlines, pauses and durations:
 
-    from kcluster import clock
+    from kcluster.basics import clock
 
     deadline = clock.monotonic() + timeout
 

@@ -53,7 +53,7 @@ if TYPE_CHECKING:
     from kcluster.client.security.settings import ClientSecurity
     from kcluster.client.share_consumer import ShareConsumer
     from kcluster.client.transactions import AsyncTransaction, Transaction
-    from kcluster.client_core.admin import Ask, Operation, Pause
+    from kcluster.client_core.admin import Ask, Future, Operation, Pause, Start
     from kcluster.client_core.consumer_settings import ConsumerSettings
     from kcluster.client_core.deliveries import Delivered, Delivery, Failed
     from kcluster.client_core.exchange import Patience
@@ -116,13 +116,13 @@ __all__ = [
     "AsyncTransaction", "AuthenticationFailed", "Broker", "ClientQuota", "ClientSecurity",
     "ClusterDescription", "Compression", "Config", "Consumed", "Consumer", "ConsumerRecord",
     "ConsumerSettings", "CreatedTopic", "Delivered", "Delivery", "Election", "ErrorCode", "Failed",
-    "From", "Group", "GroupListing", "GroupMember", "GroupOffset", "Header", "LogDir", "Lost",
-    "MembershipSettings", "Message", "NewTopic", "Offset", "OpenTransaction", "Operation",
+    "From", "Future", "Group", "GroupListing", "GroupMember", "GroupOffset", "Header", "LogDir",
+    "Lost", "MembershipSettings", "Message", "NewTopic", "Offset", "OpenTransaction", "Operation",
     "Outcome", "Partition", "PartitionReassignment", "Patience", "PatternType", "Pause", "Place",
     "Producer", "ProducerFailed", "ProducerFenced", "ProducerSettings", "Progress", "Record",
     "ReplicaInfo", "ResourceType", "Revoked", "ScramCredentialInfo", "ShareConsumer",
-    "ShareSettings", "Timeouts", "Topic", "TopicPartition", "Transaction", "TransactionAborted",
-    "TransactionDescription", "TransactionListing", "Transport", "UsageError",
+    "ShareSettings", "Start", "Timeouts", "Topic", "TopicPartition", "Transaction",
+    "TransactionAborted", "TransactionDescription", "TransactionListing", "Transport", "UsageError",
 ]  # fmt: skip
 
 _NAMES: Final = {
@@ -135,7 +135,7 @@ _NAMES: Final = {
     "client.security.settings": "ClientSecurity",
     "client.share_consumer": "ShareConsumer",
     "client.transactions": "AsyncTransaction Transaction",
-    "client_core.admin": "Ask Operation Pause",
+    "client_core.admin": "Ask Future Operation Pause Start",
     "client_core.consumer_settings": "ConsumerSettings",
     "client_core.deliveries": "Delivered Delivery Failed",
     "client_core.exchange": "Patience",

@@ -16,7 +16,8 @@ from typing import Any
 
 import msgspec
 
-from kcluster.basics.model import COORDINATOR, TopicPartition
+from kcluster.basics.model import TopicPartition
+from kcluster.core.broker.broker import BrokerCore
 from kcluster.core.turn import Core, DiskOperation, Event, StoodStill, Timer, Turn, run_turn
 from kcluster.errors import DiskError
 from kcluster.sim.disk import SimDisk
@@ -227,11 +228,11 @@ class Process:
         return self.world.failed_appends if self.world is not None else []
 
     def see(self, name: str) -> Any:
-        """An attribute of the state machine, for checks. None when the process does not run, and
-        for the controller if only brokers have the attribute."""
-        if self.core is None or self.id == COORDINATOR:
-            return getattr(self.core, name, None)
-        return getattr(self.core, name)
+        """An attribute of the state machine, for checks. None when the process does not run, or
+        runs another state machine than a broker's and lacks the attribute."""
+        if isinstance(self.core, BrokerCore):
+            return getattr(self.core, name)
+        return getattr(self.core, name, None)
 
     def replica(self, tp: TopicPartition) -> Any:
         """A broker's replica of a partition. None when it has none, or does not run."""

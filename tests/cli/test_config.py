@@ -38,11 +38,11 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> Requests:
             request: dict[str, Any],
             topics: list[tuple[str, int, int]],
             *,
-            has_screen: bool,
+            has_tui: bool,
             metrics_port: int | None,
             schemas: Path | None,
         ) -> None:
-            assert not has_screen and metrics_port is None
+            assert not has_tui and metrics_port is None
             requests.append(request | {"topics": topics, "schemas": schemas})
 
         def run(self, launch: object) -> int:
@@ -257,11 +257,12 @@ def test_without_a_file_none_is_parsed_and_up_starts_its_supervisor_first(
 ) -> None:
     code = """
 import sys
-from kcluster.cli import ahead, main
+from kcluster.cli import main
+from kcluster.cli.framework import prestart
 def launch():
     early = [m for m in ('typer', 'tomllib', 'kcluster.cli.framework.defaults') if m in sys.modules]
     print('launched before', early)
-ahead.launch = launch
+prestart.launch = launch
 main.run(['up', '--restart', 'sometimes'])
 print([m for m in ('tomllib', 'platformdirs') if m in sys.modules])
 """

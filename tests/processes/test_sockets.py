@@ -27,7 +27,7 @@ def base(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 def test_a_directory_is_removed_when_its_supervisor_has_ended(base: Path) -> None:
     living = sockets.make_sockets()
     program = (
-        "import os, sys; from kcluster.processes import sockets;"
+        "import os, sys; from kcluster.processes.network import sockets;"
         " sockets.bases = lambda: [sys.argv[1]];"
         " print(sockets.make_sockets().path, flush=True); os.kill(os.getpid(), 9)"
     )

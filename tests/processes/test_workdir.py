@@ -141,7 +141,7 @@ def test_any_port_keeps_a_requested_port_that_is_free() -> None:
 
 KEEPS = """
 import sys
-from kcluster.processes import ports
+from kcluster.processes.network import ports
 ports.claim_name = lambda port: f"{sys.argv[1]}-{port}"
 kept = ports.KeptPorts()
 print(all(kept.keep(int(port)) for port in sys.argv[2:]), flush=True)

@@ -149,7 +149,7 @@ def test_digits_select_a_broker_while_a_menu_is_open(
 ) -> None:
     done: list[str] = []
     monkeypatch.setattr(
-        "kcluster.tui.app.carry_out", lambda action, ended: done.append(action.command)
+        "kcluster.tui.app.start_action", lambda action, ended: done.append(action.command)
     )
     app = after(keys)
     assert done == [command] * bool(command)
@@ -161,7 +161,7 @@ def test_a_digit_chooses_a_signal_when_no_broker_has_that_id(
 ) -> None:
     done: list[str] = []
     monkeypatch.setattr(
-        "kcluster.tui.app.carry_out", lambda action, ended: done.append(action.command)
+        "kcluster.tui.app.start_action", lambda action, ended: done.append(action.command)
     )
     view = View("dev")
     view.update(Update(examples.large(1, 2), []))
@@ -253,7 +253,7 @@ def test_escape_goes_back_one_step_and_a_letter_goes_to_its_page() -> None:
 def test_clicks_do_what_keys_do(monkeypatch: pytest.MonkeyPatch) -> None:
     done: list[str] = []
     monkeypatch.setattr(
-        "kcluster.tui.app.carry_out", lambda action, ended: done.append(action.command)
+        "kcluster.tui.app.start_action", lambda action, ended: done.append(action.command)
     )
 
     async def run() -> None:

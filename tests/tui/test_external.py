@@ -189,7 +189,7 @@ def test_a_new_retention_needs_a_confirmation_when_the_old_one_is_not_known() ->
 
 def test_the_result_of_an_action_names_the_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
     app = top()
-    monkeypatch.setattr("kcluster.tui.app.carry_out", lambda _, ended: ended("", ""))
+    monkeypatch.setattr("kcluster.tui.app.start_action", lambda _, ended: ended("", ""))
     monkeypatch.setattr(app, "do_soon", lambda show: show())
     app.do(Action("kcluster topic delete a", -1, "deleting a", "topic a deleted", Mock()))
     assert "prod: topic a deleted" in shown(app, (80, 24))

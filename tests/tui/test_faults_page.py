@@ -69,7 +69,7 @@ def test_a_key_ends_the_fault_or_the_outage_under_the_cursor(
 ) -> None:
     done: list[str] = []
     monkeypatch.setattr(
-        "kcluster.tui.app.carry_out", lambda action, ended: done.append(action.command)
+        "kcluster.tui.app.start_action", lambda action, ended: done.append(action.command)
     )
     picture(view_with_outages(), (80, 24), "Fd")
     picture(view_with_outages(), (80, 24), ["F", "enter"])

@@ -80,5 +80,5 @@ class AsyncConsumerMethods(ConsumerCalls, AsyncRunner):
     async def leave(self) -> None:
         """Commit the offsets of processed records and leave the group.
 
-        Returns when the coordinator has confirmed it, or after `leave_ms` without an answer."""
+        Returns when the coordinator has confirmed it, or after `leave_ms` without a response."""
         return await self._run(self._waiting_leave())

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.runners.interrupts import public
+from kcluster.client.runners.interrupts import (
+    public,
+)
 from kcluster.client.runners.threads import OneThreadRunner
 from kcluster.client.share_calls import COMMIT_S, ShareCalls
 from kcluster.client_core.share_records import AcquiredRecord

@@ -12,10 +12,10 @@ from collections.abc import Callable
 import pytest
 from confluent_kafka import Producer
 
+from kcluster.errors import UsageError
 from kcluster.observe.clients import connected_clients
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
 from kcluster.observe.watch import Update, Watch, watch
-from kcluster.supervisor_client.control import UsageError
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import msgspec
 
-from kcluster.registry.client import Entry, Reference, Refused, RegistryClient, T
+from kcluster.registry.client import Entry, Missing, Reference, Refused, RegistryClient, T
 from kcluster.registry.errors import RegistryError
 from tests.support.registry.in_memory import InMemory, answer_to
 
@@ -37,7 +37,7 @@ class Direct(RegistryClient):
                 self.store, self.proxy(f"{method} {path}"), msgspec.json.encode(body)
             )
         except RegistryError as error:
-            refusal = Refused("refused", error.message)
+            refusal = (Missing if error.status == 404 else Refused)("refused", error.message)
             refusal.status, refusal.code = error.status, error.code
             raise refusal from None
         return msgspec.json.decode(msgspec.json.encode(answer), type=kind)

@@ -56,7 +56,7 @@ class Screen:
         def carry_out(action: Any, ended: Callable[[str, str], object]) -> None:
             self.commands.append(action.command)
 
-        monkeypatch.setattr("kcluster.tui.app.carry_out", carry_out)
+        monkeypatch.setattr("kcluster.tui.app.start_action", carry_out)
         monkeypatch.setattr(Top, "copy_to_clipboard", lambda _, text: self.copied.append(text))
 
     def update(self) -> Update:
