@@ -27,7 +27,6 @@ What is checked
 Runs
     trial, runner, worker, results, starter     one seed, and many seeds in worker processes
     shrink                      finds the fewest faults that make a seed fail
-    script, group_story         runs the stories in tests/scripts
     mutant, mutants, *_mutants  historical bugs that can be put back; `mutants` measures how soon a
                                 simulation notices each of them
 """

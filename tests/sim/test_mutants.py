@@ -34,7 +34,7 @@ from kcluster.sim.mutants.catalog import (
     pins,
 )
 from kcluster.sim.mutants.mutant import Mutant, patch
-from kcluster.sim.script import Script
+from tests.support.sim.script import Script
 
 QUICK_STEPS = 5_000
 SCRIPTS = Path(__file__).parent.parent / "scripts"

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.sim.script import Script
+from tests.support.sim.script import Script
 
 SCRIPTS = sorted((Path(__file__).parent.parent / "scripts").glob("*.txt"))
 

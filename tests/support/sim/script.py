@@ -45,7 +45,6 @@ from kcluster.sim.clients.consumer import Consumer
 from kcluster.sim.clients.raw import Call, Producer, SimClient, Task, metadata_request
 from kcluster.sim.cluster import NotReached, SimCluster
 from kcluster.sim.cores import make_broker, make_controller
-from kcluster.sim.group_story import GroupStory, named, parse_partition
 from kcluster.sim.network import Loss, Weather
 from kcluster.sim.process import Process
 from kcluster.sim.scheduler import MS
@@ -53,6 +52,7 @@ from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages import fetch as f
 from kcluster.wire.messages import offset_for_leader_epoch as fe
 from kcluster.wire.records.batches import batches, read_records
+from tests.support.sim.group_story import GroupStory, named, parse_partition
 
 INDENT = "    "
 BOUND_MS = 30_000
