@@ -155,7 +155,7 @@ def test_who_leads_nothing_is_noticed_all_the_same(
     assert done.returncode == 124
     assert [line.split()[-1] for line in done.stdout.splitlines()[:2]] == ["signalled", "died"]
     assert done.stderr.splitlines() == [
-        "error: the step 'recovered' was not reached within 1.0 s",
+        "error: the step 'recovered' was not reached within 1s",
         "the last step was elected: broker 2 is not back",
         "try: kcluster status -c idle",
     ]
