@@ -1,4 +1,4 @@
-"""Checks of a cluster's correctness, without I/O. A simulation and `kcluster load` use them.
+"""This package checks a cluster's correctness, without I/O, for simulations and `kcluster load`.
 
 What the processes do, compared after every event of a simulation
     invariants      the committed records and the replicas of each partition: begin here

@@ -1,4 +1,4 @@
-"""The settings of topics, brokers and groups: names, types, defaults, bounds and effects.
+"""This package defines the settings of topics, brokers and groups, with their bounds and effects.
 
 Names, types, defaults and rules are those of Apache Kafka 4.3.
 

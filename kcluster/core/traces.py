@@ -475,7 +475,7 @@ class Returned:
 
 class RecordsReturned(PartitionTrace, frozen=True):
     """A member of a share group has not accepted records. They are delivered again, unless they are
-    archived. When this happens very often, only some cases have a trace (`frequency.py`)."""
+    archived. When this is frequent, only some cases have a trace (`event_rate_limit.py`)."""
 
     group: str
     first_offset: int

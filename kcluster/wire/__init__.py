@@ -1,31 +1,13 @@
-"""All formats of bytes that are sent between processes or written to disk. No I/O happens here.
+"""This package defines the bytes that processes exchange or write to disk. It does no I/O.
 
-Kafka's protocol
-    apis, api_gaps      the APIs and versions that brokers support, and those that they do not
-    messages/           the requests and responses, one file for each API
-    message, frame      encode and decode messages, and the headers around them
-    plan, types, encoding, decoding, source
-                        generate the functions that do so, from the annotations of message classes
-
-Record batches: the same bytes in requests, between brokers and on disk
-    records             builds, checks and reads them: begin here
-    batch_header        names the fields of their headers
-    record_skim, record_walk, piecewise, compression, varint
-                        read only what is needed, in parts when a batch is large
-    record_search       finds the records that contain a text
-    schema_ids          tells whether encoded records name a schema
-    group_records, consumer_group_records, consumer_protocol
-                        what the records of `__consumer_offsets` contain
-    share_group_records, share_state_records
-                        the records of share groups there, and those of `__share_group_state`
-    latest_records      the last record of each key
-
-Messages between kcluster's own processes
-    bus                 between servers: registration, replication, metadata
-    share_commands      from brokers to the share coordinator
-    monitoring          requests for the state of a server
-    sealing             before a snapshot of the cluster is saved
-    clock_moves         when the clock of the cluster is moved forward
-    cleanup             delete old segments and compact logs at once
-    control, events     between the supervisor and its clients
+messages/           the requests and responses of Kafka's protocol, one file for each API
+codec/              encodes and decodes them
+records/            record batches, and the records of internal topics
+bus/                the messages between kcluster's own processes
+apis, api_gaps      the APIs and versions that brokers support, and those that they do not
+error_responses     puts an error into the response to any request
+names               finds APIs, errors and other codes by the names that people type
+consumer_protocol   the subscriptions and assignments of classic consumer groups
+acl, security       ACLs; the kinds of authentication and authorization that a cluster uses
+certificate_names   reads the name of a certificate's subject
 """

@@ -1,4 +1,4 @@
-"""A broker: serves Kafka clients, replicates partitions, and coordinates consumer groups.
+"""A broker serves Kafka clients, replicates partitions, and coordinates groups and transactions.
 
 Begin with `broker.py`: `BrokerCore` builds the parts, and passes events on to them. A file uses
 only files of lower layers (see "Layers of a broker" in `docs/architecture.md`).
@@ -6,30 +6,29 @@ only files of lower layers (see "Layers of a broker" in `docs/architecture.md`).
     admission, requests                  requests of clients: served now or later, and decoded
     metadata_updates                     metadata from the controller, for all parts
     upkeep, compactions, shutdown        periodic tasks, log compaction, a clean end
-    due_work                             what is due when the clock was moved
+    clock_jump                           what is due when the clock was moved
     cleanup                              deletes and compacts when a client requests it
     status, traffic                      the state and counters that `kcluster status` shows
-    readers                              events about clients that begin to read
-    sign_in                              authenticates clients with SASL
+    fetch_events                         events about clients that begin to read
+    authentication                       authenticates clients with SASL
     request_faults                       requests that fail on demand
-    rights/                              refuses what ACLs do not allow
-    repeated_produce, repeated_fetch, produce_form, fetch_form
-                                         the fast path for requests that a connection repeats
-    apis/, parts                         one file for each API, and what they all may use
+    authorization/                       refuses what ACLs do not allow
+    fast_path/                           the fast path for requests that a connection repeats
+    apis/, context                       one file for each API, and what they all may use
     transactional_produce, transactional_requests, verification
                                          requests of transactional producers
     shares/                              gives records to the members of share groups
     groups, transactions, coordinator_topic
                                          coordinators that keep their state in a topic
-    forwards, leadership, addresses, combined_answer, delayed_answers, permitted_operations,
+    forwards, leadership, addresses, combined_response, delayed_responses, permitted_operations,
     producer_ids, refused_first_batches, topic_creation
                                          what several APIs need
     roles, replicas, checkpoints         the partitions that this broker leads or follows
     throttling                           limits for replicas that are not in sync
     controller_channel                   registration, heartbeats and ISR changes
     bus_requests                         requests to other brokers
-    members, other_brokers               which other processes are running
+    peers, other_brokers                 which other processes are running
     connections, connection, quotas/     clients: their open requests and their quotas
-    unsettled                            what a turn has changed, until its end
-    known                                the state of the broker; all other files may use it
+    pending_work                         what a turn has changed, until its end
+    state                                the state of the broker; all other files may use it
 """

@@ -1,7 +1,7 @@
 """The operations that a client may carry out on a topic, a group or the cluster (KIP-430).
 
 Responses have them as a bit field over Kafka's `AclOperation` codes. Handlers say what is possible,
-as in a Kafka cluster without ACLs. `rights/rights.py` then leaves out what the client may not do.
+as in a Kafka cluster without ACLs. `authorization/` then leaves out what the client may not do.
 """
 
 from __future__ import annotations

@@ -37,7 +37,7 @@ def serve_on_fast_path(
 
     The fast path is closed while anything in `serve` looks at each request before its handler does.
     So what is added there belongs in this condition, too. Authorization does not: see
-    `rights/rights.py`.
+    `authorization/authorizer.py`.
     """
     if broker.quotas.is_active or broker.request_faults is not None:
         return False

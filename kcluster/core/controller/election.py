@@ -20,7 +20,7 @@ eligible.leader.replicas.version=1. So the rule of older Kafka versions, that th
 in the ISR when its broker fails, is not needed, and a fenced broker is in no ISR.
 
 Unclean recovery: ISR and ELR are both empty only when all their members have lost data. Then
-`last_resort.py` chooses the leader, and `recovering` says that records may be missing. If
+`unclean_recovery.py` chooses the leader, and `recovering` says that records may be missing. If
 min.insync.replicas is above 1, the others stay in `last_known_elr`: until the high watermark can
 move again, they may have records that the leader loses next.
 

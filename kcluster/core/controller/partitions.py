@@ -407,7 +407,7 @@ class Partitions:
     def _recover_unclean(
         self, topic: TopicImage, state: PartitionChanged, distrusted: Collection[int]
     ) -> int:
-        """Choose a leader among replicas that have all lost data (see `last_resort.py`).
+        """Choose a leader among replicas that have all lost data (see `unclean_recovery.py`).
 
         Returns NO_LEADER as long as another choice may become possible: until all replicas that
         were in sync, and all others whose brokers are running or starting, have reported the ends

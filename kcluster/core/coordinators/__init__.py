@@ -1,4 +1,4 @@
-"""The coordinators of a broker, which keep their state in a topic.
+"""The coordinators of a broker keep their state in a topic.
 
 An id, such as that of a group, belongs to a partition of the topic. The leader of this partition
 coordinates it. Begin with `shard.py`.

@@ -1,4 +1,4 @@
-"""The log of one partition: Kafka's files, and what a broker does with them.
+"""This package keeps the log of one partition, in files of Kafka's format.
 
 Begin with `partition_log.py`, which appends, and `log_state.py`, which has the offsets. The other
 files:
@@ -14,6 +14,7 @@ files:
     syncs                               what is durable, and the syncs that are under way
     reading, timestamps                 read batches by offset; find records by timestamp
     truncation, retention               remove the last batches; delete the first segments
+    ages                                when records were written, by the cluster's clock
     compaction/                         keep the last record of each key
     recovery/                           open a log after a restart, and repair it
     restart, damage                     how the last process ended; marks of damaged logs

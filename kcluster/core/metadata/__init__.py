@@ -1,4 +1,4 @@
-"""The cluster's metadata: brokers, topics, partitions, configs and quotas.
+"""The cluster's metadata describes its brokers, topics, partitions, configs, quotas and ACLs.
 
 Begin with `records.py`, the changes that are stored, and `image.py`, which replays them.
 
@@ -6,7 +6,9 @@ Begin with `records.py`, the changes that are stored, and `image.py`, which repl
     segments           the files of the log, and how it recognizes damage
     snapshot           the file format of a snapshot
     restored           lets the metadata continue after `kcluster snapshot restore`
-    answers            the controller's responses to requests that brokers may repeat
+    responses          the controller's responses to requests that brokers may repeat
     features, quotas   the supported features; which quota applies to a client
+    acls               keeps the ACLs, and decides what they allow
+    credentials        what is kept of a user's password
     topic_names        Kafka's rules for topic names
 """

@@ -195,7 +195,7 @@ class FeatureChanged(msgspec.Struct, frozen=True, tag=True):
 
 class RequestAnswered(msgspec.Struct, frozen=True, tag=True):
     """The response to a forwarded request that has changed the metadata. It is the last record of
-    the decision. `answers.py` says what it is for, and what the fields mean."""
+    the decision. `responses.py` says what it is for, and what the fields mean."""
 
     broker_id: int
     incarnation: int

@@ -1,4 +1,4 @@
-"""Replication of one partition: its leader pushes batches, and its followers acknowledge them.
+"""A partition is replicated by its leader, which pushes batches that its followers acknowledge.
 
 Begin with `replica.py`: it has the log and the role of a partition on one broker.
 

@@ -1,4 +1,4 @@
-"""How clients authenticate: one state machine for each SASL mechanism, without any I/O.
+"""Clients authenticate with SASL. Each mechanism is a state machine without any I/O.
 
     token of the client --> exchange.evaluate --> Challenge, Accepted, Rejected or Check
 

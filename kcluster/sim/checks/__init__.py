@@ -1,1 +1,10 @@
-"""TODO"""
+"""This package observes a simulation, and reports what it sees to the checks of `kcluster.check`.
+
+watch                   reads the state machines after every turn: begin here
+turns                   checks the events that a process receives in a turn, and its responses
+share_watch             passes on the requests and states of share groups
+transactional_offsets   checks programs that process records exactly once
+verdict                 the checks after the last fault
+peek                    reads batches of a log without changing its state
+rare                    counts rare states, to see whether the seeds reach them
+"""

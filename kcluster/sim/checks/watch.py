@@ -1,6 +1,6 @@
 """Reads the state machines after every turn, and reports what has changed to the checks.
 
-Only this file and `turn_checks` know where the state machines keep the data for the invariants.
+Only this file and `turns.py` know where the state machines keep the data for the invariants.
 They never change it. Replicas whose main values are unchanged are skipped, so that the checks stay
 fast.
 """

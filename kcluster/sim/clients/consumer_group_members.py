@@ -1,6 +1,6 @@
 """Simulated members of the consumer protocol (KIP-848).
 
-They extend `group_clients`, which has members of the classic protocol. Their heartbeats are
+They extend `group_members`, which has members of the classic protocol. Their heartbeats are
 recorded in the history of partition owners.
 """
 

@@ -1,4 +1,4 @@
-"""The requests and responses of Kafka's protocol: one file for each API, with the API's name.
+"""Each file declares the request and the response of the Kafka API whose name it has.
 
 Begin with `metadata.py`. The first lines of a file list what each version has added, such as
 `7   leader_epoch (KIP-320)`. A message class has the fields of all versions, each with the versions

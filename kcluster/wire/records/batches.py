@@ -17,7 +17,7 @@
      61         the records, compressed or not
 
 A broker mostly needs only the header of a batch, which it reads with one `struct` call (see
-`batch_header`). Where it needs more, it uses `record_skim`. `read_records`, which makes an object
+`batch_header`). Where it needs more, it uses `skim.py`. `read_records`, which makes an object
 of each record, is for clients, tests and the controller. `core/log` decides which batches can be
 appended to a log.
 

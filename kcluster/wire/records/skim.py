@@ -6,7 +6,7 @@ memory. The broker serves no other request meanwhile, so there are limits
 (`LIMITS.unpacked_batch_bytes`, `unpacked_records`), beyond which TooLargeError is raised. A damaged
 batch raises RemoteProtocolError. Both can be raised after some of the records.
 
-The loop of `record_walk` would do, too. But it needs whole records in memory, so that a large value
+The loop of `walk.py` would do, too. But it needs whole records in memory, so that a large value
 would take three times its size, and it takes a fifth longer for small records.
 
 Sources: KIP-98 (records); Kafka's DefaultRecordBatch.skipKeyValueIterator.

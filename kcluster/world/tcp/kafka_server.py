@@ -1,6 +1,6 @@
 """The Kafka connections of a broker, and the limits that they share.
 
-Each connection (`tcp_connection.py`) has a non-blocking socket (`socket_stream.py`). asyncio's own
+Each connection (`connection.py`) has a non-blocking socket (`socket_stream.py`). asyncio's own
 transports are not faster, and cannot combine MSG_MORE and sendfile. This file limits the number of
 connections, the memory for requests, and the time that a client may take.
 

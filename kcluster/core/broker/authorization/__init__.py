@@ -1,6 +1,6 @@
-"""What clients may do in a cluster with ACLs. Without ACLs, nothing here is imported.
+"""Authorization decides what clients may do. A broker imports it only in a cluster with ACLs.
 
-`needs.py` says which permissions each API needs. `rights.py` is the one place that enforces them,
-for every request before its handler, and for every response. `client.py` says what one client may
-do.
+needs         the permissions that each API needs: begin here
+authorizer    enforces them, for every request before its handler, and for every response
+client        what one client may do
 """

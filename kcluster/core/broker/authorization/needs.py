@@ -1,4 +1,4 @@
-"""The permissions that a client needs for each API. `rights.py` enforces this table.
+"""The permissions that a client needs for each API. `authorizer.py` enforces this table.
 
     "OffsetCommit": Needs(
         Need(READ, GROUP, "group_id"),     a name: without the permission, the request is refused

@@ -1,4 +1,4 @@
-"""The part of a broker that gives records to the members of share groups (KIP-932).
+"""This part of a broker gives records to the members of share groups (KIP-932).
 
 A *share-partition* is one partition as one share group reads it. Its leader, which is that of the
 data partition, locks each record for one member at a time. Begin with `partition.py`.
@@ -10,7 +10,7 @@ data partition, locks each record for one member at a time. Begin with `partitio
     partition                   one share-partition: locks, acknowledgements, and storing them
     selection                   chooses the records for a fetch from the log
     in_flight                   the states and delivery counts of records, as ranges
-    status                      tells commands and the screen which records are in flight
+    status                      tells commands and the TUI which records are in flight
     state_topic                 reaches the share coordinator, and opens its shards
 
 The members of a group are in `core/coordinators/groups/share/`. A broker imports all this with the

@@ -1,4 +1,4 @@
-"""The Kafka APIs that the controller decides: one file for each, with a function `decide`.
+"""Each file has the function `decide` of one Kafka API that the controller decides.
 
 `decide(context, request, version)` checks the request, adds records to `context.decision`, and
 returns the response. Brokers forward these requests; the file of the same name in

@@ -1,4 +1,4 @@
-"""The group coordinator: members, assignments and committed offsets of consumer groups.
+"""The group coordinator keeps the members, assignments and committed offsets of groups.
 
 A group belongs to a partition of `__consumer_offsets`. The leader of that partition coordinates
 the group and stores its state there. Begin with `shard.py`, which has the groups of one partition.

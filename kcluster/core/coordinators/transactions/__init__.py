@@ -1,4 +1,4 @@
-"""The transaction coordinator: gives epochs to producers, and decides and ends their transactions.
+"""The transaction coordinator gives epochs to producers, and decides and ends their transactions.
 
 A transactional id belongs to a partition of `__transaction_state`. The leader of that partition
 coordinates the id and stores its state there. Begin with `transaction.py`.

@@ -1,4 +1,4 @@
-"""Log compaction: the log keeps the last record of each key. Begin with `plan.py`.
+"""Log compaction keeps the last record of each key. Begin with `plan.py`.
 
 plan       in the broker      which log to compact, and which of its segments    -> Job
 cleaning   in the compactor   reads the segments and writes `*.cleaned` files    -> Outcome

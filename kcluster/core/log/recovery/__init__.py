@@ -1,4 +1,4 @@
-"""Opens a log after a restart: decides which parts of its files to check, and repairs them.
+"""Recovery opens a log after a restart: it decides which parts of the files to check and repair.
 
 Begin with `recovery.py`: it has the steps and the rules.
 

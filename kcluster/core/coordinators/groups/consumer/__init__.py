@@ -1,4 +1,4 @@
-"""Groups of the consumer protocol, in which the coordinator assigns the partitions (KIP-848).
+"""In groups of the consumer protocol, the coordinator assigns the partitions (KIP-848).
 
 Begin with `heartbeat.py`, which handles the only request that members send, and `group.py`.
 

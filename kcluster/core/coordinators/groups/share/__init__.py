@@ -1,4 +1,4 @@
-"""Share groups, whose members read the same partitions and acknowledge single records (KIP-932).
+"""The members of a share group read the same partitions and acknowledge single records (KIP-932).
 
 The group coordinator only has the members and their assignment. Which member gets which record is
 decided by the leader of each partition: see `core/broker/shares/`. Begin with `members.py`.
