@@ -203,7 +203,7 @@ class Elections:
         if created is None or now_ms - created.at_ms >= CREATE_WAIT_MS:
             return
         require(
-            created.alive <= appliers, "REP-10", "CreateTopics answers when all have applied it",
+            created.alive <= appliers, "REP-10", "CreateTopics responds when all have applied it",
             f"{topic}, created {now_ms - created.at_ms} ms ago: {sorted(created.alive - appliers)} "
             f"have not applied it",
         )  # fmt: skip

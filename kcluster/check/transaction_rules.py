@@ -100,7 +100,7 @@ class LogTransactions:
         is_hidden = aborted.hides(batch, batch.marker)
         require(
             is_empty or (batch.last_offset in self.hidden) == is_hidden, "TXN-4",
-            "a read_committed answer names every aborted transaction that it overlaps",
+            "a read_committed response names every aborted transaction that it overlaps",
             lambda: f"{where}: a consumer {'skips' if is_hidden else 'returns'} {batch}",
         )  # fmt: skip
 

@@ -123,12 +123,12 @@ BROKER_SETTINGS: Final = table(
          doc="Rules that turn the subject of a client's certificate into the name of a user "
          "(KIP-371)."),
     Definition("connection.failed.authentication.delay.ms", _I, "100", low=0,
-         doc="A client that could not sign in is told so after this time."),
+         doc="A client that could not authenticate is told so after this time."),
     Definition("connections.max.reauth.ms", _L, "0",
-         doc="A client has to sign in again after this time, on the same connection; never if it "
-         "is 0."),
+         doc="A client has to authenticate again after this time, on the same connection; never if "
+         "it is 0."),
     Definition("sasl.server.max.receive.size", _I, "524288",
-         doc="The size of the largest request with which a client signs in."),
+         doc="The size of the largest request with which a client authenticates."),
     Definition("sasl.oauthbearer.jwks.endpoint.url", _S, None,
          doc="The file with the keys that sign the tokens of OAUTHBEARER, such as "
          "file:///home/me/keys.json. It is a JSON web key set."),

@@ -85,13 +85,13 @@ _WITHOUT_EFFECT: Final = {
         log.cleaner.io.buffer.size int 524288 0.. dynamic
         log.cleaner.io.max.bytes.per.second double 1.7976931348623157E308 dynamic
     """,
-    "A kcluster broker removes waiting requests from memory as soon as they are answered.": """
+    "A kcluster broker removes waiting requests from memory as soon as it responds to them.": """
         delete.records.purgatory.purge.interval.requests int 1
         fetch.purgatory.purge.interval.requests int 1000
         producer.purgatory.purge.interval.requests int 1000
         share.fetch.purgatory.purge.interval.requests int 1000
     """,
-    "In kcluster, the transaction coordinator lets a broker wait until it can answer.": """
+    "In kcluster, the transaction coordinator lets a broker wait until it can respond.": """
         add.partitions.to.txn.retry.backoff.max.ms int 100 0..
         add.partitions.to.txn.retry.backoff.ms int 20 1..
     """,
@@ -176,7 +176,7 @@ _WITHOUT_EFFECT: Final = {
         ssl.trustmanager.algorithm string PKIX dynamic
         ssl.truststore.type string JKS dynamic
     """,
-    "The brokers of kcluster sign in nowhere, and have no Kerberos and no delegation tokens.": """
+    "The brokers of kcluster authenticate nowhere, and have no Kerberos or delegation tokens.": """
         delegation.token.expiry.check.interval.ms long 3600000 1..
         delegation.token.expiry.time.ms long 86400000 1..
         delegation.token.max.lifetime.ms long 604800000 1..
@@ -286,7 +286,7 @@ _WITHOUT_EFFECT: Final = {
         log.dir.failure.timeout.ms long 30000 1..
         log.flush.start.offset.checkpoint.interval.ms int 60000 0..
     """,
-    "A kcluster broker always answers a Fetch in full, also in fetch sessions.": """
+    "A kcluster broker always responds to a Fetch in full, also in fetch sessions.": """
         max.incremental.fetch.session.cache.slots int 1000 0..
     """,
 }

@@ -1,6 +1,6 @@
 """Traces: state changes that are reported as events. A core adds them to its turn.
 
-Log files, `kcluster events`, the screen and the simulator's stories all show the same traces.
+Log files, `kcluster events`, the TUI and the simulator's stories all show the same traces.
 They are stored and sent by the names of their classes and fields, so these must not change.
 """
 

@@ -153,7 +153,7 @@ APIS: Final[dict[int, Api]] = {
         _api(37, "CreatePartitions", "0-3", 2),
         _api(
             41, "DescribeDelegationToken", "1-3", 2,
-            note="the same answer as from Kafka without SASL",
+            note="the same response as from Kafka without SASL",
         ),
         _api(42, "DeleteGroups", "0-2", 2),
         _api(43, "ElectLeaders", "0-2", 2),

@@ -34,7 +34,7 @@ class Security(msgspec.Struct, frozen=True):
         """All of it for users; empty without any."""
         parts = ["TLS"] if self.has_tls else []
         if self.mechanisms:
-            parts.append(f"sign-in with {' or '.join(self.mechanisms)}")
+            parts.append(f"authentication with {' or '.join(self.mechanisms)}")
         if self.has_acls:
             parts.append("ACLs")
         return ", ".join(parts)

@@ -17,11 +17,11 @@ class Heartbeats:
         self.history = GroupHistory()
 
     def beat(self, member: str, *, gives: bool = False, claims: bool = False) -> Heartbeats:
-        asked, answered = self.history.moment(), self.history.moment()
+        asked, responded = self.history.moment(), self.history.moment()
         if claims:
-            self.history.ownership.claimed(GROUP_PARTITION, member, asked, answered)
+            self.history.ownership.claimed(GROUP_PARTITION, member, asked, responded)
         if gives:
-            self.history.ownership.given(GROUP_PARTITION, member, asked, answered)
+            self.history.ownership.given(GROUP_PARTITION, member, asked, responded)
         return self
 
     def revoke(self, member: str) -> Heartbeats:

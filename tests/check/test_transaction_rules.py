@@ -91,7 +91,7 @@ def read(log: LogTransactions, batches: list[BatchSeen], *aborted: tuple[int, in
         log.read(batch, skips, "here", is_empty=False)
 
 
-def test_an_answer_names_aborted_transactions_and_no_others() -> None:
+def test_a_response_names_aborted_transactions_and_no_others() -> None:
     batches = [data(0), data(1, 8), marker(2, ABORT), data(3), marker(4, COMMIT, 8)]
     batches += [marker(5, COMMIT)]
     log = log_of(*batches)
@@ -103,7 +103,7 @@ def test_an_answer_names_aborted_transactions_and_no_others() -> None:
         read(log, batches, (7, 0), (8, 1))
 
 
-def test_an_answer_has_no_records_of_open_transactions() -> None:
+def test_a_response_has_no_records_of_open_transactions() -> None:
     log = log_of(data(0), marker(1, COMMIT), data(2))
     read(log, [data(0), marker(1, COMMIT)])
     with violates("TXN-3"):

@@ -36,7 +36,7 @@ def test_the_security_of_a_cluster_is_shown_when_it_has_any(
     security = Security(has_tls=True, mechanisms=("PLAIN",), has_acls=True)
     found = msgspec.structs.replace(found, security=security)
     output.console().print(status._report(found, is_wide=False))
-    assert "security  TLS, sign-in with PLAIN, ACLs" in capsys.readouterr().out
+    assert "security  TLS, authentication with PLAIN, ACLs" in capsys.readouterr().out
 
 
 def test_any_kafka_has_no_columns_for_what_is_not_known(capsys: pytest.CaptureFixture[str]) -> None:

@@ -126,29 +126,31 @@ def test_a_reply_that_waits_for_an_earlier_one_may_have_older_metadata() -> None
     other = next(cluster.processes[id] for id in cluster.broker_ids if id != leader.id)
     core: Any = other.core
     partition = m.MetadataResponsePartition(partition_index=0, leader_id=leader.id)
-    answer = m.MetadataResponse(topics=[m.MetadataResponseTopic("orders", partitions=[partition])])
+    response = m.MetadataResponse(
+        topics=[m.MetadataResponseTopic("orders", partitions=[partition])]
+    )
     waiting = SimpleNamespace(parts=None)
     ready = SimpleNamespace(parts=[b"answer"], header=SimpleNamespace(correlation_id=ASKED[1]))
     core.connections.of(ASKED[0]).calls.extend([waiting, ready])
     checks.broker(other, core, [])
     core.peers._dead[leader.id] = leader.incarnation
     checks.broker(other, core, [died(leader.id, leader.incarnation)])
-    checks.check_response(other.id, m.MetadataRequest(), answer, ASKED)
+    checks.check_response(other.id, m.MetadataRequest(), response, ASKED)
     with pytest.raises(InvariantViolated, match="known to have ended"):
-        checks.check_response(other.id, m.MetadataRequest(), answer, (ASKED[0], ASKED[1] + 1))
+        checks.check_response(other.id, m.MetadataRequest(), response, (ASKED[0], ASKED[1] + 1))
 
 
 def test_create_topics_need_not_wait_for_a_broker_without_metadata() -> None:
     cluster, _, _, leader = led()
     checks = TurnChecks(cluster, Elections())
     checks._elections.alive({"new": None}, frozenset(cluster.broker_ids), cluster.now_ms)
-    answer = ct.CreateTopicsResponse(topics=[ct.CreatableTopicResult(name="new")])
+    response = ct.CreateTopicsResponse(topics=[ct.CreatableTopicResult(name="new")])
     for id in cluster.broker_ids:
-        with pytest.raises(InvariantViolated, match="answers when all have applied it"):
-            checks.check_response(leader.id, ct.CreateTopicsRequest(), answer, ASKED)
+        with pytest.raises(InvariantViolated, match="responds when all have applied it"):
+            checks.check_response(leader.id, ct.CreateTopicsRequest(), response, ASKED)
         core: Any = cluster.processes[id].core
         core.state.has_image = False
-    checks.check_response(leader.id, ct.CreateTopicsRequest(), answer, ASKED)
+    checks.check_response(leader.id, ct.CreateTopicsRequest(), response, ASKED)
 
 
 def test_a_fetch_may_be_empty_when_the_high_watermark_lies_inside_a_compacted_batch(

@@ -26,8 +26,8 @@ def test_a_refusal_has_the_error_in_each_version(api: Api) -> None:
         pytest.skip(NOTHING_NAMED[api.name])
     for version in range(api.versions.low, api.versions.high + 1):
         request = decode(api.request, encode(example(api.request), version), version)
-        answer = refusal(api.key, request, ERROR)
-        read = decode(api.response, encode(answer, version), version)
+        response = refusal(api.key, request, ERROR)
+        read = decode(api.response, encode(response, version), version)
         assert ERROR in errors(read), version
 
 
@@ -44,8 +44,8 @@ def test_a_refusal_names_what_the_request_names() -> None:
     [api] = [api for api in APIS.values() if api.name == "OffsetCommit"]
     request = example(api.request)
     request.topics[0].partitions[0].partition_index = 5
-    answer: Any = refusal(api.key, request, ERROR)
-    [topic] = answer.topics
+    response: Any = refusal(api.key, request, ERROR)
+    [topic] = response.topics
     assert (topic.name, topic.partitions[0].partition_index) == ("text", 5)
 
 
@@ -88,20 +88,20 @@ def test_an_error_for_one_topic_leaves_the_results_of_others() -> None:
     request.topic_data = [example(type(request.topic_data[0])) for _ in range(2)]
     request.topic_data[0].name = "orders"
     meant, others = divide(request, is_meant)
-    answer: Any = refusal(api.key, others, 0)
-    join(answer, refusal(api.key, meant, ERROR))
-    codes = {each.name: each.partition_responses[0].error_code for each in answer.responses}
+    response: Any = refusal(api.key, others, 0)
+    join(response, refusal(api.key, meant, ERROR))
+    codes = {each.name: each.partition_responses[0].error_code for each in response.responses}
     assert codes == {"text": 0, "orders": ERROR}
-    answer = refusal(api.key, request, 0)
-    put_error(api.key, answer, ERROR, is_meant)
-    codes = {each.name: each.partition_responses[0].error_code for each in answer.responses}
+    response = refusal(api.key, request, 0)
+    put_error(api.key, response, ERROR, is_meant)
+    codes = {each.name: each.partition_responses[0].error_code for each in response.responses}
     assert codes == {"text": 0, "orders": ERROR}
 
 
 def test_a_refused_share_fetch_does_not_confirm_its_acknowledgements() -> None:
     [api] = [api for api in APIS.values() if api.name == "ShareFetch"]
-    answer: Any = refusal(api.key, example(api.request), ERROR)
-    assert answer.responses[0].partitions[0].acknowledge_error_code == ERROR
+    response: Any = refusal(api.key, example(api.request), ERROR)
+    assert response.responses[0].partitions[0].acknowledge_error_code == ERROR
 
 
 def test_a_refusal_names_users_in_all_lists_of_the_request() -> None:
@@ -109,8 +109,8 @@ def test_a_refusal_names_users_in_all_lists_of_the_request() -> None:
         deletions=[scram.ScramCredentialDeletion(name="alice")],
         upsertions=[scram.ScramCredentialUpsertion(name="bob")],
     )
-    answer: Any = refusal(request.KEY, request, ERROR)
-    assert [(each.user, each.error_code) for each in answer.results] == [
+    response: Any = refusal(request.KEY, request, ERROR)
+    assert [(each.user, each.error_code) for each in response.results] == [
         ("alice", ERROR),
         ("bob", ERROR),
     ]

@@ -78,11 +78,11 @@ def test_a_fault_affects_only_its_link_and_its_senders_know_of_it(
             "delays all messages by up to 200 ms, out of order, repeats all messages",
         ),
         (LinkFault([1], [2], bytes_per_s=10_240), "transfers 10,240 bytes/s"),
-        (ClientFault([1], drop=True), "drops all requests and answers"),
-        (ClientFault([1], "answers", delay_ms=5, share=0.1), "delays 10% of the answers by 5 ms"),
+        (ClientFault([1], drop=True), "drops all requests and responses"),
+        (ClientFault([1], "answers", delay_ms=5, share=0.1), "delays 10% of the responses by 5 ms"),
         (
             ClientFault([1], close=True, share=0.5),
-            "closes connections in the middle of 50% of the answers",
+            "closes connections in the middle of 50% of the responses",
         ),
         (DiskFault([1], is_full=True), "has no free space"),
         (

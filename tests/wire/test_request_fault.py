@@ -60,6 +60,6 @@ def test_a_fault_says_what_it_does() -> None:
     fault = RequestFault(api=0, topic="orders", error=6, after=True, first=2, times=3, share=0.5)
     assert fault.target == "Produce of topic orders"
     assert fault.effect == (
-        "answers NOT_LEADER_OR_FOLLOWER, after the request took effect, for 50% of the requests,"
-        " from request 2 on, 3 times"
+        "responds with NOT_LEADER_OR_FOLLOWER, after the request took effect,"
+        " for 50% of the requests, from request 2 on, 3 times"
     )

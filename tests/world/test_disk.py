@@ -65,10 +65,10 @@ print(disk.perform(Append("f", 10000, None, [bytes(1)], 1)), disk.size("f"))
 
 
 def test_a_full_disk_leaves_an_incomplete_write_and_returns_its_errno(tmp_path: Path) -> None:
-    answer = subprocess.run(
+    response = subprocess.run(
         [sys.executable, "-c", LIMITED, str(tmp_path)], capture_output=True, text=True, check=True
     )
-    assert answer.stdout.split() == ["0", str(errno.EFBIG), "10000", str(errno.EFBIG), "10000"]
+    assert response.stdout.split() == ["0", str(errno.EFBIG), "10000", str(errno.EFBIG), "10000"]
 
 
 def test_an_append_to_a_directory_returns_its_errno(tmp_path: Path) -> None:

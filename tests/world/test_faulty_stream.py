@@ -51,7 +51,7 @@ def test_requests_and_answers_wait_and_go_on_when_the_fault_ends(harness: Any, s
     assert harness.read(begun(harness), 0) == b""
 
 
-def test_a_delay_holds_for_the_request_and_for_its_answer(harness: Any, server: Any) -> None:
+def test_a_delay_holds_for_the_request_and_for_its_response(harness: Any, server: Any) -> None:
     client = begun(harness)
     server.set_faults([ClientFault([], delay_ms=30)])
     for _ in range(2):
@@ -89,7 +89,7 @@ def test_files_pass_at_the_same_rate(harness: Any) -> None:
     assert harness.read(client, len(content) + 8) == b"head" + content + b"tail"
 
 
-def test_a_connection_is_closed_in_the_middle_of_an_answer(harness: Any, server: Any) -> None:
+def test_a_connection_is_closed_in_the_middle_of_a_response(harness: Any, server: Any) -> None:
     client, other = begun(harness), begun(harness)
     server.set_faults([ClientFault([], close=True)])
     client.send(HELLO)

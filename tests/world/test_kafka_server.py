@@ -60,7 +60,7 @@ def test_a_frame_that_is_sent_byte_by_byte_arrives_complete(harness: Any) -> Non
     assert harness.read(client, len(data)) == data
 
 
-def test_pipelined_requests_are_answered_in_order_a_few_at_a_time(harness: Any) -> None:
+def test_pipelined_requests_get_responses_in_order_a_few_at_a_time(harness: Any) -> None:
     server = harness.serve()
     harness.core.on_event = echo
     client = harness.connect()
@@ -81,12 +81,12 @@ def test_the_number_of_open_requests_is_limited_until_a_reply_is_sent(harness: A
         harness.loop.run_forever()
     assert len(harness.core.frames()) == 8
 
-    def answer_all(turn: Turn) -> None:
+    def respond_to_all(turn: Turn) -> None:
         # A reply without parts: a request without a reply (acks=0) is no longer open either.
         for _ in range(harness.core.turns[-1]):
             turn.reply(1, [])
 
-    harness.core.on_settle = answer_all
+    harness.core.on_settle = respond_to_all
     turn = Turn()
     for _ in range(8):
         turn.reply(1, [])
@@ -465,17 +465,17 @@ def test_a_connection_without_requests_makes_room_for_a_new_one(
     assert server.refused == 0
 
 
-def signing_in(event: Any, turn: Turn) -> None:
+def authenticating(event: Any, turn: Turn) -> None:
     """The request `me` signs the client in."""
     echo(event, turn)
     if isinstance(event, Request) and event.frame[2:] == b"me":
         turn.replies[-1].is_authenticated = True
 
 
-def test_only_clients_that_have_signed_in_may_send_large_requests(harness: Any) -> None:
+def test_only_clients_that_have_authenticated_may_send_large_requests(harness: Any) -> None:
     """CVE-2022-34917: Kafka allocated what a client announced before it had signed in."""
     server = harness.serve(has_authentication=True)
-    harness.core.on_event = signing_in
+    harness.core.on_event = authenticating
     causes: list[str] = []
     server.failed = lambda origin, cause: causes.append(cause)
     largest = frame(bytes(524_288 - 2), PRODUCE)
@@ -493,12 +493,12 @@ def test_only_clients_that_have_signed_in_may_send_large_requests(harness: Any) 
     assert harness.read(client, len(larger)) == larger
 
 
-def test_a_client_that_does_not_sign_in_makes_room_for_a_new_one(
+def test_a_client_that_does_not_authenticate_makes_room_for_a_new_one(
     harness: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(kafka_server, "LIMITS", type(kafka_server.LIMITS)(silent_ms=0))
     harness.serve(has_authentication=True, connections_max=lambda: 2)
-    harness.core.on_event = signing_in
+    harness.core.on_event = authenticating
     client, stranger = harness.connect(), harness.connect()
     for each, request in ((client, frame(b"me")), (stranger, frame(b"no"))):
         each.send(request)

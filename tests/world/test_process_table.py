@@ -115,10 +115,10 @@ def test_the_end_of_a_process_that_is_no_child_is_reported(
         "print(subprocess.Popen([sys.executable, '-c', 'import time; time.sleep(60)'],"
         " stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL).pid)"
     )
-    answer = subprocess.run(
+    response = subprocess.run(
         [sys.executable, "-c", script], capture_output=True, text=True, check=True
     )
-    pid = int(answer.stdout)
+    pid = int(response.stdout)
     told: list[int] = []
 
     def on_exit(pid: int, status: int) -> None:

@@ -16,8 +16,8 @@ from tests.support.world.frames import echo, frame, large_frames  # noqa: F401
 from tests.support.world.tls_harness import TlsHarness
 from tests.world.test_faulty_stream import (  # noqa: F401
     server,
-    test_a_connection_is_closed_in_the_middle_of_an_answer,
-    test_a_delay_holds_for_the_request_and_for_its_answer,
+    test_a_connection_is_closed_in_the_middle_of_a_response,
+    test_a_delay_holds_for_the_request_and_for_its_response,
     test_a_rate_slows_down_large_requests_and_answers_and_changes_no_byte,
     test_files_pass_at_the_same_rate,
     test_requests_and_answers_wait_and_go_on_when_the_fault_ends,
@@ -33,7 +33,7 @@ from tests.world.test_kafka_server import (  # noqa: F401
     test_frames_before_a_hostile_length_are_still_posted,
     test_large_frames_of_many_clients_arrive_complete,
     test_no_requests_are_read_from_a_client_that_does_not_read_its_replies,
-    test_pipelined_requests_are_answered_in_order_a_few_at_a_time,
+    test_pipelined_requests_get_responses_in_order_a_few_at_a_time,
 )
 
 
@@ -58,8 +58,8 @@ def test_a_client_that_only_changes_keys_is_closed(harness: TlsHarness) -> None:
     client.send(frame(b"x"))
     assert harness.read(client, len(frame(b"x"))) == frame(b"x")
     [connection] = serving.connections.values()
-    answers: Any = connection._stream
-    answers._outgoing.write(bytes(RECORD_BYTES + 1))
+    responses: Any = connection._stream
+    responses._outgoing.write(bytes(RECORD_BYTES + 1))
     client.send(frame(b"x"))
     harness.run_until(lambda: not serving.connections)
 

@@ -55,7 +55,7 @@ OBJECTS_MAX: Final = 100
 """How many array elements and tagged fields a request may have that comes in place of a token."""
 
 AGAIN_MS: Final = 1000
-"""The least time between two sign-ins of a connection, as in `KafkaChannel`."""
+"""The least time between two authentications of a connection, as in `KafkaChannel`."""
 
 
 Reply = Callable[["Turn", bytes, int], None]
@@ -81,7 +81,7 @@ class Stage(Enum):
 
 
 class Authenticator:
-    """What the sign-ins of all connections of a broker share."""
+    """The authentications of all connections of a broker share this state."""
 
     def __init__(
         self,

@@ -73,7 +73,7 @@ def forward(forwards: Forwards, call: Call, request: Message, turn: Turn) -> Non
 
 def _reason(error: int) -> str:
     if error == ErrorCode.REQUEST_TIMED_OUT:
-        return "the controller did not answer in time, so the request may or may not take effect"
+        return "the controller did not respond in time, so the request may or may not take effect"
     return ErrorCode(error).name
 
 

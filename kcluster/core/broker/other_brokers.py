@@ -4,7 +4,7 @@
 millisecond they request Metadata from another broker. The supervisor's notice that the leader has
 ended often arrives there later. If the response named the failed leader again, librdkafka would
 wait for up to a second before its next request (seen with 2.16). So the broker first sends a probe
-to the leaders in question. A running broker replies within one round trip on the bus.
+to the leaders concerned. A running broker replies within one round trip on the bus.
 
 **Brokers that have left.** Metadata lists a fenced broker for another `LISTED_MS`. When a broker
 disappears from the list, librdkafka closes its connection to it, and may then lose a partition that

@@ -314,7 +314,7 @@ class Watch:
         require(
             self._at not in self._unsure or not is_new, "INV-19",
             "a broker that stood still asks the coordinator before it serves clients",
-            lambda: f"process {self._at} has no answer yet on whether it is still a member",
+            lambda: f"process {self._at} has no response yet on whether it is still a member",
         )  # fmt: skip
 
 

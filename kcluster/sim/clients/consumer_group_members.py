@@ -83,9 +83,9 @@ class ConsumerGroupMember(GroupMember):
         who = self._instance_id or self._id
         topics = self.core.exchange.topics
         for tp in event.partitions:
-            asked, answered = self._assigned_between[topics[tp.topic].topic_id, tp.partition]
+            asked, responded = self._assigned_between[topics[tp.topic].topic_id, tp.partition]
             history.assigned(self.plan.group, generation, who, [tp], asked)
-            history.ownership.given(self._group_partition(tp), self._id, asked, answered)
+            history.ownership.given(self._group_partition(tp), self._id, asked, responded)
 
     def _record_revocation(self, partitions: Sequence[TopicPartition]) -> None:
         for tp in partitions:
@@ -102,13 +102,13 @@ class ConsumerGroupMember(GroupMember):
         if not isinstance(response, h.ConsumerGroupHeartbeatResponse):
             super()._record_response(request, response, asked, commits, is_old)
         elif not response.error_code and self.core is not None:
-            answered = self._history.moment()
+            responded = self._history.moment()
             if request.member_epoch > JOINS and not is_old:
                 # A heartbeat without partitions means that the member still owns the same ones.
                 for tp in sorted(self.core.membership.owned):
                     self._history.ownership.claimed(
-                        self._group_partition(tp), self._id, asked, answered
+                        self._group_partition(tp), self._id, asked, responded
                     )
             for assigned in response.assignment.topic_partitions if response.assignment else ():
                 for index in assigned.partitions:
-                    self._assigned_between[assigned.topic_id, index] = asked, answered
+                    self._assigned_between[assigned.topic_id, index] = asked, responded

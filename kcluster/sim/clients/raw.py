@@ -421,7 +421,7 @@ class Producer:
             if code not in ASK_AGAIN and not is_after_gap:
                 self.client.unexpected_errors.append(
                     f"{self.tp}: sequence {batch.base_sequence} of producer {self.producer_id} "
-                    f"was answered with {ErrorCode(code).name}"
+                    f"got the response {ErrorCode(code).name}"
                 )
             return False
         if code in REFUSED:

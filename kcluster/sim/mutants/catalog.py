@@ -99,7 +99,7 @@ INEXPRESSIBLE = {
     "an ISR",
     "KAFKA-12460": "the metadata log has one writer and no followers, so it is never truncated",
     "KAFKA-13968": "brokers write no snapshots of the metadata",
-    "KAFKA-10080": "a state may be stored twice: the coordinator does so before it answers a "
+    "KAFKA-10080": "a state may be stored twice: the coordinator does so before responding to a "
     "repeated EndTxn",
     "KAFKA-13727": "compaction removes all records of aborted transactions, so a compacted segment "
     "needs no transaction index",

@@ -77,7 +77,7 @@ def _takes_a_death_for_any(was: Any) -> Any:
     return lambda self, decision, broker_id, _: was(self, decision, broker_id, 1 << 60)
 
 
-def _answers_at_once(was: Any) -> Any:
+def _responds_at_once(was: Any) -> Any:
     def respond(self: Any, target: int, message: Any, payload: Any = ()) -> Any:
         if isinstance(message, bus.Registered | bus.Forwarded):
             return was(self, target, message, payload)
@@ -177,8 +177,8 @@ CONTROLLER_MUTANTS = by_name(
     ),
     Mutant(
         "answers-before-the-sync",
-        "the controller answers before its decision is synced to disk",
-        "INV-17, REP-7", (), patch(Outbox, "respond", _answers_at_once),
+        "the controller responds before its decision is synced to disk",
+        "INV-17, REP-7", (), patch(Outbox, "respond", _responds_at_once),
     ),
     Mutant(
         "applies-before-the-sync",
@@ -211,7 +211,7 @@ CONTROLLER_MUTANTS = by_name(
     ),
     Mutant(
         "creates-before-all-know",
-        "CreateTopics is answered before the brokers have applied the change",
+        "CreateTopics gets its response before the brokers have applied the change",
         "REP-10", (), patch(Outbox, "_release_applied", _spreads_nothing),
     ),
 )  # fmt: skip

@@ -17,7 +17,7 @@ GROUPS = 2
 CONSUMER_GROUPS = 2
 
 
-def _answers_at_once(was: Any) -> Any:
+def _responds_at_once(was: Any) -> Any:
     def append(self: Any, turn: Any, batch: Any, done: Any, *rest: Any) -> Any:
         base_offset = was(self, turn, batch, None, *rest)
         if done is not None:
@@ -42,8 +42,8 @@ def _begins_at_the_end(was: Any) -> Any:
 GROUP_MUTANTS = by_name(
     Mutant(
         "group-answers-early",
-        "a group coordinator answers before its records are committed",
-        "lost-commit, REP-7", (), patch(Shard, "append", _answers_at_once), GROUPS,
+        "a group coordinator responds before its records are committed",
+        "lost-commit, REP-7", (), patch(Shard, "append", _responds_at_once), GROUPS,
     ),
     Mutant(
         "anybody-commits",

@@ -29,7 +29,7 @@ def _acks_what_is_written(was: Any) -> Any:
     return append
 
 
-def _answers_copies_at_once(was: Any) -> Any:
+def _responds_copies_at_once(was: Any) -> Any:
     def append(broker: Any, replica: Any, data: Any, part: Any, acks: int, version: int,
                delayed: Any, *rest: Any) -> Any:  # fmt: skip
         before = replica.log.log_end_offset, delayed.open if delayed is not None else 0
@@ -210,7 +210,7 @@ LOG_MUTANTS = by_name(
     ),
     Mutant(
         "acks-all-at-write",
-        "acks=all is answered as soon as the leader has written the records",
+        "acks=all gets its response as soon as the leader has written the records",
         "INV-15", (), in_general_way(_acks_what_is_written),
     ),
     Mutant(
@@ -230,7 +230,7 @@ LOG_MUTANTS = by_name(
     Mutant(
         "copies-do-not-wait",
         "a repeated idempotent batch is acknowledged before the original is committed",
-        "INV-15, REP-5", (), in_general_way(_answers_copies_at_once),
+        "INV-15, REP-5", (), in_general_way(_responds_copies_at_once),
     ),
     Mutant(
         "refuses-after-the-append",
@@ -273,7 +273,7 @@ LOG_MUTANTS = by_name(
     ),
     Mutant(
         "names-the-dead",
-        "Metadata is answered before the election, with a leader that is known to have ended",
+        "Metadata gets its response before the election, with a leader that is known to have ended",
         "REP-9", (),
         (
             Patch(Peers, "is_dead", always(False)),

@@ -204,7 +204,7 @@ def _keeps_the_high_watermark_below(was: Any) -> Any:
     return truncate_towards
 
 
-def _answers_as(error: ErrorCode, other: ErrorCode) -> Any:
+def _responds_as(error: ErrorCode, other: ErrorCode) -> Any:
     """The leader handles the reply `error` as if it were `other`."""
 
     def change(was: Any) -> Any:
@@ -245,7 +245,7 @@ REPLICATION_MUTANTS = by_name(
     ),
     Mutant(
         "truncates-without-dialogue",
-        "a leader answers with the epoch that a follower named, even when its own log lacks it",
+        "a leader responds with the epoch that a follower named, even when its own log lacks it",
         "INV-3, REP-2", ("KAFKA-6361", "KIP-279"),
         patch(LeaderEpochs, "end_offset_for", _claims_the_epoch_that_was_asked_for),
     ),
@@ -323,7 +323,7 @@ REPLICATION_MUTANTS = by_name(
         "INV-4, INV-9", ("KAFKA-14144",),
         patch(
             LeaderState, "decided",
-            _answers_as(ErrorCode.INVALID_UPDATE_VERSION, ErrorCode.INELIGIBLE_REPLICA),
+            _responds_as(ErrorCode.INVALID_UPDATE_VERSION, ErrorCode.INELIGIBLE_REPLICA),
         ),
     ),
     Mutant(
@@ -332,7 +332,7 @@ REPLICATION_MUTANTS = by_name(
         "INV-9", (),
         patch(
             LeaderState, "decided",
-            _answers_as(ErrorCode.INELIGIBLE_REPLICA, ErrorCode.INVALID_UPDATE_VERSION),
+            _responds_as(ErrorCode.INELIGIBLE_REPLICA, ErrorCode.INVALID_UPDATE_VERSION),
         ),
     ),
     Mutant(

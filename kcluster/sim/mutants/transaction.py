@@ -240,7 +240,7 @@ TRANSACTION_MUTANTS = by_name(
     ),
     _mutant(
         "names-no-aborts-after-waiting",
-        "a fetch that has waited for records is answered without the aborted transactions",
+        "a fetch that has waited for records gets a response without the aborted transactions",
         "TXN-4", ("KAFKA-5376",), patch(DelayedFetch, "respond", _names_no_aborts_after_waiting),
     ),
     _mutant(

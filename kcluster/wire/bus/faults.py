@@ -191,17 +191,18 @@ class ClientFault(MessageFault, frozen=True, tag="clients"):
 
     @property
     def effect(self) -> str:
-        found = self._effects(self.only or "requests and answers")
+        affected = "responses" if self.only == RESPONSES else self.only
+        effects = self._effects(affected or "requests and responses")
         if self.close:
-            found.append(f"closes connections in the middle of {self._which(RESPONSES)}")
-        return ", ".join(found)
+            effects.append(f"closes connections in the middle of {self._which('responses')}")
+        return ", ".join(effects)
 
     def check(self) -> None:
         problem = self._problem(has_other=self.close)
         if self.close and (self.delay_ms or self.bytes_per_s):
             problem = "what ends in the middle cannot also be late; use two faults"
         if self.close and self.only == REQUESTS:
-            problem = "connections are closed in the middle of an answer, not of a request"
+            problem = "connections are closed in the middle of a response, not of a request"
         if self.only not in ("", REQUESTS, RESPONSES):
             problem = f"it can affect only {REQUESTS} or only {RESPONSES}, not {self.only!r}"
         if problem:

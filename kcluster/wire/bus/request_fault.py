@@ -72,11 +72,11 @@ class RequestFault(msgspec.Struct, frozen=True, kw_only=True, tag="request", tag
         if self.close:
             what = "closes the connection"
         elif self.no_answer:
-            what = "sends no answer"
+            what = "sends no response"
         elif self.error:
-            what = f"answers {ErrorCode(self.error).name}"
+            what = f"responds with {ErrorCode(self.error).name}"
         else:
-            what = "answers"
+            what = "responds"
         if self.delay_ms:
             what += f" {self.delay_ms:,} ms late"
         if self.after:
@@ -101,9 +101,9 @@ class RequestFault(msgspec.Struct, frozen=True, kw_only=True, tag="request", tag
         elif self.error not in set(ErrorCode):
             problem = f"Kafka has no error with code {self.error}"
         elif sum(ends) > 1:
-            problem = "an answer is either an error, or missing, or a closed connection"
+            problem = "a response is either an error, or missing, or a closed connection"
         elif not any(ends) and not self.delay_ms:
-            problem = "it would have no effect: it needs an error, a delay, or no answer"
+            problem = "it would have no effect: it needs an error, a delay, or no response"
         elif not 0 <= self.delay_ms <= DELAY_MAX_MS:
             problem = "a delay is between 0 and 1 hour"
         elif not 0 < self.share <= 1:

@@ -112,7 +112,7 @@ class TcpConnection:
             self._muting is not None and self._muting.takes_none(in_flight)
         )
 
-    def signed_in(self) -> None:
+    def note_authenticated(self) -> None:
         """The client has authenticated: the limits for unknown clients end."""
         self.request_bytes_max = self._server.request_bytes_max
         self._server.silent.pop(self.id, None)
@@ -287,7 +287,7 @@ class TcpConnection:
                     server.failed(
                         self.origin,
                         f"its request has {length} bytes, and sasl.server.max.receive.size allows"
-                        f" {self.request_bytes_max} before the sign-in",
+                        f" {self.request_bytes_max} before authentication",
                     )
                 self.close()
                 return end

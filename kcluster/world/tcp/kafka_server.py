@@ -168,7 +168,7 @@ class KafkaServer:
             if connection is not None:
                 connection.respond(reply.parts)
                 if reply.is_authenticated:
-                    connection.signed_in()
+                    connection.note_authenticated()
                 if reply.mute_ms:
                     connection.mute(reply.mute_ms / 1000)
                 touched[reply.connection] = connection

@@ -34,8 +34,8 @@ def test_the_log_directory_is_described_with_sizes_and_volume(stage: Stage, vers
     stage[1].asks(produce(b"a", b"b", acks=1), 9)
     stage[1].answers()
     stage[1].asks(dirs.DescribeLogDirsRequest(topics=None), version)
-    answer = stage[1].answer()
-    [result] = answer.results
+    response = stage[1].answer()
+    [result] = response.results
     [topic] = result.topics
     [part] = topic.partitions
     assert (result.error_code, result.log_dir, topic.name) == (0, "/sim", "orders")
@@ -110,7 +110,7 @@ def test_producers_are_described_by_their_last_batch(stage: Stage) -> None:
         data = batch(b"x", b"y", producer_id=77, producer_epoch=3, base_sequence=sequence)
         stage[1].asks(produce(data=data), 9)
         stage.deliver()
-    assert [produced(answer).error_code for answer in stage[1].answers()] == [0, 0]
+    assert [produced(response).error_code for response in stage[1].answers()] == [0, 0]
     for id in (1, 2):
         stage[id].asks(ask_producers(), 0)
         [part] = stage[id].answer().topics[0].partitions
@@ -140,9 +140,9 @@ def test_producers_of_partitions_without_a_replica_here_are_refused(stage: Stage
 
 def listed(stage: Stage, types: list[int], version: int = 1) -> object:
     stage[1].asks(resources.ListConfigResourcesRequest(resource_types=types), version)
-    answer = stage[1].answer()
-    found = [(each.resource_type, each.resource_name) for each in answer.config_resources]
-    return answer.error_code or found
+    response = stage[1].answer()
+    found = [(each.resource_type, each.resource_name) for each in response.config_resources]
+    return response.error_code or found
 
 
 def test_topics_brokers_and_groups_with_settings_are_listed(stage: Stage) -> None:
@@ -169,8 +169,8 @@ def test_no_partition_is_being_reassigned(stage: Stage) -> None:
     wanted = reassignments.ListPartitionReassignmentsTopics(name="orders", partition_indexes=[0])
     for topics in (None, [], [wanted]):
         stage[1].asks(reassignments.ListPartitionReassignmentsRequest(topics=topics), 0)
-        answer = stage[1].answer()
-        assert (answer.error_code, answer.error_message, answer.topics) == (0, None, [])
+        response = stage[1].answer()
+        assert (response.error_code, response.error_message, response.topics) == (0, None, [])
 
 
 # --- ACLs -------------------------------------------------------------------------------------

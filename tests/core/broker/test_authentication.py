@@ -78,7 +78,7 @@ def send(member: Member, token: bytes, connection: int = 1) -> None:
     member.asks(SaslAuthenticateRequest(auth_bytes=token), 2, connection)
 
 
-def sign_in(
+def authenticate(
     member: Member, user: str = "alice", password: str = "", mechanism: str = SHA_256
 ) -> Any:
     """Returns the last answer; None when there is none yet."""
@@ -86,18 +86,18 @@ def sign_in(
     client = ScramClient(user, password or user, mechanism)
     send(member, client.first())
     send(member, client.last(member.answer().auth_bytes))
-    answers = member.answers()
-    if answers and not answers[-1].error_code:
-        assert client.trusts(answers[-1].auth_bytes)
-    return answers[-1] if answers else None
+    responses = member.answers()
+    if responses and not responses[-1].error_code:
+        assert client.trusts(responses[-1].auth_bytes)
+    return responses[-1] if responses else None
 
 
 @pytest.mark.parametrize("mechanism", [SHA_256, SHA_512])
-def test_a_client_that_has_signed_in_is_served(mechanism: str) -> None:
+def test_a_client_that_has_authenticated_is_served(mechanism: str) -> None:
     member = stage_of()[1]
     member.asks(VERSIONS, 3)
     assert member.answer().error_code == 0
-    assert sign_in(member, mechanism=mechanism).session_lifetime_ms == 0
+    assert authenticate(member, mechanism=mechanism).session_lifetime_ms == 0
     assert user_of(member) == "alice"
     member.asks(produce(b"value"), 9)
     member.answer()
@@ -105,7 +105,7 @@ def test_a_client_that_has_signed_in_is_served(mechanism: str) -> None:
 
 
 @pytest.mark.parametrize("request_", [produce(b"value"), MetadataRequest()])
-def test_any_other_request_before_the_sign_in_closes_the_connection(request_: Any) -> None:
+def test_any_other_request_before_the_authentication_closes_the_connection(request_: Any) -> None:
     member = stage_of()[1]
     member.asks(request_, 9)
     assert member.closed == [1]
@@ -139,19 +139,19 @@ def test_a_client_may_ask_for_versions_a_few_times() -> None:
     assert member.closed == [1]
 
 
-def test_a_failure_is_answered_late_and_does_not_tell_whether_the_user_exists() -> None:
+def test_a_failure_is_reported_late_and_does_not_tell_whether_the_user_exists() -> None:
     texts = set()
     for user in ("alice", "nobody"):
         stage = stage_of()
         member = stage[1]
-        assert sign_in(member, user, "wrong") is None
+        assert authenticate(member, user, "wrong") is None
         member.asks(produce(b"value"), 9, correlation=8)
         stage.wait(99)
         assert (member.replies, member.closed) == ([], [])
         stage.wait(1)
-        answer = member.answer()
-        assert answer.error_code == ErrorCode.SASL_AUTHENTICATION_FAILED
-        texts.add(answer.error_message)
+        response = member.answer()
+        assert response.error_code == ErrorCode.SASL_AUTHENTICATION_FAILED
+        texts.add(response.error_message)
         assert member.closed == [1]
         assert member.records() == []
     assert len(texts) == 1
@@ -161,9 +161,9 @@ def test_an_unknown_mechanism_is_refused_with_the_known_ones() -> None:
     stage = stage_of(SHA_512)
     stage[1].asks(SaslHandshakeRequest(mechanism=SHA_256), 1)
     stage.wait(100)
-    answer = stage[1].answer()
-    assert answer.error_code == ErrorCode.UNSUPPORTED_SASL_MECHANISM
-    assert answer.mechanisms == [SHA_512]
+    response = stage[1].answer()
+    assert response.error_code == ErrorCode.UNSUPPORTED_SASL_MECHANISM
+    assert response.mechanisms == [SHA_512]
     assert stage[1].closed == [1]
 
 
@@ -266,13 +266,13 @@ def test_a_client_may_leave_during_the_check() -> None:
 # --- sessions that end ----------------------------------------------------------------------
 
 
-def test_a_client_signs_in_again_before_its_session_ends() -> None:
+def test_a_client_authenticates_again_before_its_session_ends() -> None:
     stage = stage_of(connections_max_reauth_ms="5000")
     member = stage[1]
-    assert sign_in(member).session_lifetime_ms == 5000
+    assert authenticate(member).session_lifetime_ms == 5000
     for _ in range(3):
         stage.wait(4500)
-        assert sign_in(member).session_lifetime_ms == 5000
+        assert authenticate(member).session_lifetime_ms == 5000
         member.asks(produce(b"value"), 9)
         member.answer()
     assert len(member.records()) == 3
@@ -285,7 +285,7 @@ def test_a_client_signs_in_again_before_its_session_ends() -> None:
 def test_repeated_requests_end_with_the_session_too() -> None:
     stage = stage_of(connections_max_reauth_ms="5000")
     member = stage[1]
-    sign_in(member)
+    authenticate(member)
     for _ in range(3):
         member.asks(produce(b"value"), 9)
     assert member.core.connections.by_number[1].produce_templates, "the short way is open"
@@ -309,23 +309,23 @@ def test_the_sessions_of_clients_that_cannot_renew_them_end_too() -> None:
 def test_a_session_keeps_its_user_and_its_mechanism() -> None:
     stage = stage_of(connections_max_reauth_ms="5000")
     member = stage[1]
-    sign_in(member)
-    assert sign_in(member, "bob") is None
+    authenticate(member)
+    assert authenticate(member, "bob") is None
     stage.wait(100)
     assert member.answer().error_code == ErrorCode.SASL_AUTHENTICATION_FAILED
     assert (member.closed, user_of(member)) == ([1], "alice")
 
     member.hangs_up()
-    sign_in(member)
+    authenticate(member)
     member.asks(SaslHandshakeRequest(mechanism=SHA_512), 1)
     stage.wait(100)
     assert member.answer().mechanisms == [SHA_256]
 
 
-def test_a_client_cannot_sign_in_again_all_the_time_or_without_a_reason() -> None:
+def test_a_client_cannot_authenticate_again_all_the_time_or_without_a_reason() -> None:
     stage = stage_of(connections_max_reauth_ms="5000")
-    sign_in(stage[1])
-    sign_in(stage[1])
+    authenticate(stage[1])
+    authenticate(stage[1])
     assert begin(stage[1]).error_code == ErrorCode.ILLEGAL_SASL_STATE
     stage.wait(999)
     assert begin(stage[1]).error_code == ErrorCode.ILLEGAL_SASL_STATE
@@ -333,21 +333,21 @@ def test_a_client_cannot_sign_in_again_all_the_time_or_without_a_reason() -> Non
     assert begin(stage[1]).error_code == 0
 
     member = stage_of()[1]
-    sign_in(member)
+    authenticate(member)
     assert begin(member).error_code == ErrorCode.ILLEGAL_SASL_STATE
 
 
 @pytest.mark.parametrize("lifetime_ms", ["0", "5000"])
 def test_a_token_without_a_handshake_is_refused(lifetime_ms: str) -> None:
     member = stage_of(connections_max_reauth_ms=lifetime_ms)[1]
-    sign_in(member)
+    authenticate(member)
     send(member, b"")
     assert member.answer().error_code == ErrorCode.ILLEGAL_SASL_STATE
     member.asks(produce(b"value"), 9)
     assert member.records() == [b"value"]
 
 
-def test_without_sign_in_everybody_is_anonymous_and_sasl_is_refused() -> None:
+def test_without_authentication_everybody_is_anonymous_and_sasl_is_refused() -> None:
     stage = Stage()
     assert begin(stage[1]).error_code == ErrorCode.ILLEGAL_SASL_STATE
     assert user_of(stage[1]) == ANONYMOUS
@@ -410,9 +410,9 @@ def test_a_token_may_be_made_after_the_handshake() -> None:
     assert user_of(stage[1]) == "alice"
 
 
-def test_the_limit_of_the_size_also_holds_when_a_client_signs_in_again() -> None:
+def test_the_limit_of_the_size_also_holds_when_a_client_authenticates_again() -> None:
     stage = stage_of(connections_max_reauth_ms="5000", sasl_server_max_receive_size="300")
-    sign_in(stage[1])
+    authenticate(stage[1])
     begin(stage[1])
     send(stage[1], b"n,,n=alice,r=" + b"x" * 300)
     [failure] = stage[1].traced(SignInFailed)

@@ -41,9 +41,9 @@ def test_an_unknown_version_of_api_versions_returns_the_supported_ones(stage: St
     frame = bytearray(struct.pack(">hhih", 18, 99, 7, -1) + b"\0whatever its body holds")
     stage[1].run(Request(1, memoryview(frame)))
     [reply] = stage[1].replies
-    answer = decode(ApiVersionsResponse, bytes(reply.parts[0])[8:], 0)  # type: ignore[arg-type]
-    assert answer.error_code == ErrorCode.UNSUPPORTED_VERSION
-    assert [api.api_key for api in answer.api_keys] == [ApiVersionsRequest.KEY]
+    response = decode(ApiVersionsResponse, bytes(reply.parts[0])[8:], 0)  # type: ignore[arg-type]
+    assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
+    assert [api.api_key for api in response.api_keys] == [ApiVersionsRequest.KEY]
 
 
 def test_a_partition_named_a_thousand_times_is_read_once(stage: Stage) -> None:
@@ -51,8 +51,8 @@ def test_a_partition_named_a_thousand_times_is_read_once(stage: Stage) -> None:
     request.topics[0].partitions *= 40
     request.topics *= 2
     stage[1].asks(request, 12)
-    answer = stage[1].answer()
-    parts = [part for topic in answer.responses for part in topic.partitions]
+    response = stage[1].answer()
+    parts = [part for topic in response.responses for part in topic.partitions]
     assert len(parts) == 1
     assert parts[0].high_watermark == 2
 
@@ -61,8 +61,8 @@ def test_offsets_of_a_partition_are_looked_up_once_or_not_at_all(stage: Stage) -
     twice = [ListOffsetsPartition(timestamp=0), ListOffsetsPartition(timestamp=-1)]
     topic = ListOffsetsTopic(name=TOPIC, partitions=twice)
     stage[1].asks(ListOffsetsRequest(replica_id=-1, topics=[topic]), 7)
-    [answer] = stage[1].answer().topics
-    assert [part.error_code for part in answer.partitions] == [ErrorCode.INVALID_REQUEST]
+    [response] = stage[1].answer().topics
+    assert [part.error_code for part in response.partitions] == [ErrorCode.INVALID_REQUEST]
 
 
 def test_a_resource_named_twice_is_described_once(stage: Stage) -> None:

@@ -19,10 +19,10 @@ WALL_MS = 1_700_000_000_000
 def clean(stage: Stage, id: int = 1, *topics: str) -> CleanedLog | None:
     stage[id].hears(CLIENT, CleanUp(5, list(topics)), epoch=0)
     stage.wait(20)
-    [answer] = stage[id].heard(CleanedUp)
-    assert answer.request == 5
+    [response] = stage[id].heard(CleanedUp)
+    assert response.request == 5
     log: CleanedLog | None
-    [log] = answer.logs or [None]
+    [log] = response.logs or [None]
     return log
 
 

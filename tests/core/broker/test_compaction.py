@@ -62,7 +62,7 @@ def test_a_dirty_log_is_compacted_and_read_from_its_first_record_on() -> None:
     assert not [name for name in made[1].disk.files if name.endswith(".deleted")]
 
 
-def test_a_fetch_behind_an_unanswered_request_reads_when_its_answer_is_sent() -> None:
+def test_a_fetch_behind_an_unanswered_request_reads_when_its_response_is_sent() -> None:
     made = stage()
     write(made, 20)
     made[1].asks(fetch(20, max_wait_ms=5 * BACKOFF_MS), 12, correlation=1)

@@ -30,9 +30,9 @@ def asks(broker: Member, connection: int, client_id: str | None, software: str =
 
 def described(broker: Member) -> list[monitoring.ClientConnection]:
     broker.hears(-3, monitoring.DescribeConnections(5))
-    [answer] = broker.heard(monitoring.Connections)
-    assert answer.request == 5
-    found: list[monitoring.ClientConnection] = answer.connections
+    [response] = broker.heard(monitoring.Connections)
+    assert response.request == 5
+    found: list[monitoring.ClientConnection] = response.connections
     return found
 
 

@@ -41,28 +41,28 @@ def owning(*partitions: int) -> list[TopicPartitions]:
 def consumers(brokers: int = 1) -> Groups:
     """A group with one member, which owns both partitions in epoch 1."""
     groups = Groups(brokers)
-    answer = groups.ask(beat(), 1)
-    assert (answer.error_code, answer.member_epoch) == (0, 1), answer
+    response = groups.ask(beat(), 1)
+    assert (response.error_code, response.member_epoch) == (0, 1), response
     return groups
 
 
 @pytest.mark.parametrize("version", versions(68))
 def test_a_member_joins_and_leaves_in_each_version(version: int) -> None:
     groups = Groups()
-    answer = groups.ask(beat(), version)
-    assert (answer.error_code, answer.member_id, answer.member_epoch) == (0, "a", 1)
-    assert answer.heartbeat_interval_ms == 5_000
-    [topic] = answer.assignment.topic_partitions
+    response = groups.ask(beat(), version)
+    assert (response.error_code, response.member_id, response.member_epoch) == (0, "a", 1)
+    assert response.heartbeat_interval_ms == 5_000
+    [topic] = response.assignment.topic_partitions
     assert (topic.topic_id, topic.partitions) == (TOPIC_ID, [0, 1])
     assert groups.ask(beat(epoch=1), version).assignment is None
-    answer = groups.ask(beat(epoch=-1), version)
-    assert (answer.error_code, answer.member_epoch) == (0, -1)
+    response = groups.ask(beat(epoch=-1), version)
+    assert (response.error_code, response.member_epoch) == (0, -1)
 
 
 def test_a_refusal_has_a_message() -> None:
-    answer = Groups().ask(beat(subscribed_topic_regex="("), 1)
-    assert answer.error_code == ErrorCode.INVALID_REGULAR_EXPRESSION
-    assert answer.error_message.startswith(
+    response = Groups().ask(beat(subscribed_topic_regex="("), 1)
+    assert response.error_code == ErrorCode.INVALID_REGULAR_EXPRESSION
+    assert response.error_message.startswith(
         "SubscribedTopicRegex `(` is not a valid regular expression: "
     )
 
@@ -71,8 +71,8 @@ def test_a_refusal_has_a_message() -> None:
 def test_a_group_is_described_in_each_version(version: int) -> None:
     groups = consumers()
     request = ConsumerGroupDescribeRequest(group_ids=["g", "nope"])
-    answer = groups.ask(request, version)
-    group, missing = answer.groups
+    response = groups.ask(request, version)
+    group, missing = response.groups
     assert missing.error_code == ErrorCode.GROUP_ID_NOT_FOUND
     assert (group.group_state, group.group_epoch, group.assignment_epoch, group.assignor_name) == (
         "Stable", 1, 1, "uniform",
@@ -102,8 +102,8 @@ def test_groups_are_listed_by_type_and_state() -> None:
     groups.ask(commit(group_id="other"), 9)
 
     def listed(**filters: Any) -> list[tuple[str, str, str]]:
-        answer = groups.ask(ListGroupsRequest(**filters), 5)
-        return [(each.group_id, each.group_state, each.group_type) for each in answer.groups]
+        response = groups.ask(ListGroupsRequest(**filters), 5)
+        return [(each.group_id, each.group_state, each.group_type) for each in response.groups]
 
     assert listed(types_filter=["Consumer"]) == [("g", "Stable", "consumer")]
     assert listed(types_filter=["classic"]) == [("other", "Empty", "classic")]
@@ -115,8 +115,8 @@ def test_offsets_are_committed_and_fetched_with_the_epoch() -> None:
     groups = consumers()
 
     def committed(version: int = 9, **more: Any) -> ErrorCode:
-        answer = groups.ask(commit(version, **more), version)
-        return ErrorCode(answer.topics[0].partitions[0].error_code)
+        response = groups.ask(commit(version, **more), version)
+        return ErrorCode(response.topics[0].partitions[0].error_code)
 
     def fetched(member_id: str | None, epoch: int) -> ErrorCode:
         request: OffsetFetchRequest = fetch(9)
@@ -134,8 +134,8 @@ def test_offsets_are_committed_and_fetched_with_the_epoch() -> None:
     assert fetched("b", 1) is ErrorCode.UNKNOWN_MEMBER_ID
     assert fetched(None, -1) is ErrorCode.NONE
     assert groups.offset() == 5
-    answer = groups.ask(delete(), 0)
-    assert answer.topics[0].partitions[0].error_code == ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC
+    response = groups.ask(delete(), 0)
+    assert response.topics[0].partitions[0].error_code == ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC
 
 
 def test_a_group_is_deleted_when_its_members_are_gone() -> None:
@@ -202,22 +202,26 @@ def test_an_empty_group_id_is_refused_where_kafka_refuses_it() -> None:
 def test_a_classic_member_joins_in_each_version() -> None:
     for version in versions(11):
         groups = consumers()
-        answer = groups.ask(join(), version)
+        response = groups.ask(join(), version)
         if version >= 4:
-            assert answer.error_code == ErrorCode.MEMBER_ID_REQUIRED
-            answer = groups.ask(join(answer.member_id), version)
-        assert (answer.error_code, answer.generation_id, answer.protocol_name) == (0, 2, "range")
-        assert (answer.leader, answer.members) == ("", [])
-        assert groups.ask(sync(answer.member_id, 2), 5).error_code == 0
+            assert response.error_code == ErrorCode.MEMBER_ID_REQUIRED
+            response = groups.ask(join(response.member_id), version)
+        assert (response.error_code, response.generation_id, response.protocol_name) == (
+            0,
+            2,
+            "range",
+        )
+        assert (response.leader, response.members) == ("", [])
+        assert groups.ask(sync(response.member_id, 2), 5).error_code == 0
 
 
 def test_new_partitions_are_assigned_with_the_next_heartbeat() -> None:
     groups = consumers()
     groups.stage.dictate(r.PartitionChanged(TOPIC_ID, 2, [1], [1], 1, 0, 0))
     groups.settle()
-    answer = groups.ask(beat(epoch=1, topic_partitions=owning(0, 1)), 1)
-    assert answer.member_epoch == 2
-    assert answer.assignment.topic_partitions[0].partitions == [0, 1, 2]
+    response = groups.ask(beat(epoch=1, topic_partitions=owning(0, 1)), 1)
+    assert response.member_epoch == 2
+    assert response.assignment.topic_partitions[0].partitions == [0, 1, 2]
 
 
 def test_the_next_coordinator_continues_with_the_same_state() -> None:
@@ -225,12 +229,12 @@ def test_the_next_coordinator_continues_with_the_same_state() -> None:
     assert groups.ask(beat("b"), 1).member_epoch == 2
     groups.lead(2)
     assert groups.ask(beat(epoch=1), 1).error_code == ErrorCode.NOT_COORDINATOR
-    answer = groups.ask(beat(epoch=1, topic_partitions=owning(0, 1)), 1, to=2)
-    assert (answer.error_code, answer.member_epoch) == (0, 1)
-    assert answer.assignment.topic_partitions[0].partitions == [0]
+    response = groups.ask(beat(epoch=1, topic_partitions=owning(0, 1)), 1, to=2)
+    assert (response.error_code, response.member_epoch) == (0, 1)
+    assert response.assignment.topic_partitions[0].partitions == [0]
     assert groups.ask(beat(epoch=1, topic_partitions=owning(0)), 1, to=2).member_epoch == 2
-    answer = groups.ask(beat("b", epoch=2, topic_partitions=[]), 1, to=2)
-    assert answer.assignment.topic_partitions[0].partitions == [1]
+    response = groups.ask(beat("b", epoch=2, topic_partitions=[]), 1, to=2)
+    assert response.assignment.topic_partitions[0].partitions == [1]
 
 
 def test_changed_settings_of_a_group_apply_from_the_next_heartbeat_on() -> None:

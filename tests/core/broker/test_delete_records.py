@@ -33,7 +33,7 @@ def earliest(member: Member) -> int:
 
 
 @pytest.mark.parametrize("version", [0, 1, 2])
-def test_a_leader_without_followers_answers_at_once(version: int) -> None:
+def test_a_leader_without_followers_responds_at_once(version: int) -> None:
     stage = filled()
     stage[1].asks(trim(4), version)
     assert trimmed(stage[1].answer()) == (0, 4)
@@ -52,7 +52,7 @@ def test_deleting_below_the_log_start_changes_nothing() -> None:
     stage = filled()
     stage[1].asks(trim(6), 2)
     stage[1].asks(trim(2), 2)
-    assert [trimmed(answer) for answer in stage[1].answers()] == [(0, 6), (0, 6)]
+    assert [trimmed(response) for response in stage[1].answers()] == [(0, 6), (0, 6)]
 
 
 @pytest.mark.parametrize("offset", [11, -2])
@@ -63,7 +63,7 @@ def test_offsets_beyond_the_high_watermark_are_out_of_range(offset: int) -> None
     assert earliest(stage[1]) == 0
 
 
-def test_the_answer_waits_until_every_running_replica_has_moved_its_log_start() -> None:
+def test_the_response_waits_until_every_running_replica_has_moved_its_log_start() -> None:
     stage = filled(3)
     stage[1].asks(trim(7), 2)
     assert not stage[1].answers()
@@ -76,7 +76,7 @@ def test_the_answer_waits_until_every_running_replica_has_moved_its_log_start() 
     assert stage[3].log.log_start_offset == 7
 
 
-def test_the_answer_does_not_wait_for_a_fenced_broker() -> None:
+def test_the_response_does_not_wait_for_a_fenced_broker() -> None:
     stage = filled(3)
     stage.kill(3)
     stage[1].asks(trim(7), 2)

@@ -29,8 +29,8 @@ def test_a_groups_coordinator_leads_its_partition(version: int) -> None:
         request.coordinator_keys = []
     else:
         request.key = ""
-    answer = groups.ask(request, version)
-    found = [answer] if version < 4 else answer.coordinators
+    response = groups.ask(request, version)
+    found = [response] if version < 4 else response.coordinators
     assert [(each.error_code, each.node_id, each.port) for each in found] == [(0, 2, 9092)] * (
         1 if version < 4 else 2
     )
@@ -39,8 +39,8 @@ def test_a_groups_coordinator_leads_its_partition(version: int) -> None:
 
 
 def test_a_type_of_coordinator_that_is_not_known_is_refused() -> None:
-    answer = Groups().ask(FindCoordinatorRequest(key_type=2, coordinator_keys=["g"]), 6)
-    [found] = answer.coordinators
+    response = Groups().ask(FindCoordinatorRequest(key_type=2, coordinator_keys=["g"]), 6)
+    [found] = response.coordinators
     assert found.error_code == ErrorCode.INVALID_REQUEST
 
 
@@ -130,9 +130,9 @@ def test_a_failed_creation_of_the_topic_is_reported_and_repeated() -> None:
         encode(CreateTopicsResponse(topics=[told]), forward.api_version),
     )
     stage.wait(2_500)
-    answer = one.answer()
-    assert (answer.error_code, answer.node_id) == (ErrorCode.COORDINATOR_NOT_AVAILABLE, -1)
-    assert "too many" in answer.error_message
+    response = one.answer()
+    assert (response.error_code, response.node_id) == (ErrorCode.COORDINATOR_NOT_AVAILABLE, -1)
+    assert "too many" in response.error_message
     one.asks(FindCoordinatorRequest(key="g"), 3)
     assert len(one.heard(bus.Forward)) == 1
 
@@ -164,6 +164,6 @@ def test_the_first_transactional_producer_creates_the_topic_of_its_coordinator(
         r.TopicCreated(TRANSACTIONS_TOPIC, OFFSETS_ID),
         *[r.PartitionChanged(OFFSETS_ID, index, [2], [2], 2, 0, 0) for index in range(12)],
     )
-    answer = stage[1].answer()
-    [found] = [answer] if version < 4 else answer.coordinators
+    response = stage[1].answer()
+    [found] = [response] if version < 4 else response.coordinators
     assert (found.error_code, found.node_id) == (0, 2)

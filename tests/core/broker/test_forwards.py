@@ -23,7 +23,7 @@ from tests.support.core.broker.stage import Member, Stage
 from tests.support.core.controller.changes import CHANGES
 
 
-def test_forwarded_requests_are_answered_by_the_controller_or_time_out() -> None:
+def test_forwarded_requests_get_the_controllers_response_or_time_out() -> None:
     stage = Stage(1)
     member = stage[1]
     request = CreateTopicsRequest(topics=[CreatableTopic(name="new")], timeout_ms=1000)
@@ -38,7 +38,7 @@ def test_forwarded_requests_are_answered_by_the_controller_or_time_out() -> None
     assert member.answer().topics[0].error_code == ErrorCode.REQUEST_TIMED_OUT
 
 
-def test_an_answer_to_an_earlier_incarnation_is_ignored() -> None:
+def test_a_response_to_an_earlier_incarnation_is_ignored() -> None:
     # The controller sends answers when metadata is committed. Another incarnation may have the
     # broker's address by then.
     stage = Stage(1)
@@ -55,13 +55,13 @@ def test_an_answer_to_an_earlier_incarnation_is_ignored() -> None:
 def test_a_request_is_forwarded_again_to_a_restarted_controller() -> None:
     stage = Stage(1)
     member = stage[1]
-    answers_heartbeat(member, epoch=1)
+    respond_to_heartbeat(member, epoch=1)
     for name in ("a", "b"):
         member.asks(CreateTopicsRequest(topics=[CreatableTopic(name=name)], timeout_ms=9000), 7)
     first, second = member.heard(bus.Forward)
-    answers_heartbeat(member, epoch=1)
+    respond_to_heartbeat(member, epoch=1)
     assert member.heard(bus.Forward) == []
-    answers_heartbeat(member, epoch=2)
+    respond_to_heartbeat(member, epoch=2)
     again = member.heard(bus.Forward)
     assert [forward.correlation for forward in again] == [first.correlation, second.correlation]
     assert {forward.first_open for forward in again} == {first.correlation}
@@ -70,12 +70,12 @@ def test_a_request_is_forwarded_again_to_a_restarted_controller() -> None:
     assert member.answer().topics[0].name == "a"
     # The answer to the other request is overdue.
     stage.wait(OVERDUE_MS)
-    answers_heartbeat(member, epoch=2)
+    respond_to_heartbeat(member, epoch=2)
     [again] = member.heard(bus.Forward)
     assert (again.correlation, again.first_open) == (second.correlation, second.correlation)
 
 
-def answers_heartbeat(member: Member, *, epoch: int) -> None:
+def respond_to_heartbeat(member: Member, *, epoch: int) -> None:
     """This incarnation of the controller answers a heartbeat."""
     reply = bus.HeartbeatReply(member.core.epoch, 0, is_fenced=False)
     member.hears(COORDINATOR, reply, epoch=epoch)
@@ -96,16 +96,16 @@ def test_requests_that_are_too_large_to_keep_are_not_forwarded(
 
 
 @pytest.mark.parametrize("change", CHANGES, ids=lambda change: type(change[0]).__name__)
-def test_an_answer_after_a_timeout_names_each_item(change: tuple[Message, int]) -> None:
+def test_a_response_after_a_timeout_names_each_item(change: tuple[Message, int]) -> None:
     stage = Stage(1)
     stage[1].asks(*change)
     stage.wait(70_000)
-    answer = stage[1].answer()
-    codes = codes_in(answer)
+    response = stage[1].answer()
+    codes = codes_in(response)
     assert codes
     assert set(codes) == {ErrorCode.REQUEST_TIMED_OUT}
     named = {"new", "t", "late", "u"} & set(texts_in(change[0]))
-    assert named == {"new", "t", "late", "u"} & set(texts_in(answer))
+    assert named == {"new", "t", "late", "u"} & set(texts_in(response))
 
 
 def texts_in(value: Any) -> list[str]:

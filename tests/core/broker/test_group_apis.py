@@ -38,18 +38,18 @@ from tests.support.core.broker.stage import TOPIC_ID
 @pytest.mark.parametrize("version", versions(11))
 def test_a_group_of_one_is_joined_in_each_version(version: int) -> None:
     groups = Groups()
-    answer = groups.ask(join(), version)
+    response = groups.ask(join(), version)
     if version >= 4:
-        assert (answer.error_code, answer.protocol_name) == (
+        assert (response.error_code, response.protocol_name) == (
             ErrorCode.MEMBER_ID_REQUIRED,
             None if version >= 7 else "",
         )
-        answer = groups.ask(join(answer.member_id), version)
-    assert (answer.error_code, answer.generation_id, answer.protocol_name) == (0, 1, "range")
-    assert answer.protocol_type == ("consumer" if version >= 7 else None)
-    assert answer.leader == answer.member_id
-    assert [each.member_id for each in answer.members] == [answer.member_id]
-    assert not answer.skip_assignment
+        response = groups.ask(join(response.member_id), version)
+    assert (response.error_code, response.generation_id, response.protocol_name) == (0, 1, "range")
+    assert response.protocol_type == ("consumer" if version >= 7 else None)
+    assert response.leader == response.member_id
+    assert [each.member_id for each in response.members] == [response.member_id]
+    assert not response.skip_assignment
 
 
 @pytest.mark.parametrize("version", versions(11))
@@ -65,10 +65,10 @@ def test_a_group_of_one_is_joined_in_each_version(version: int) -> None:
 def test_a_refused_join_has_its_error_in_each_version(
     version: int, request_: JoinGroupRequest, error: ErrorCode
 ) -> None:
-    answer = Groups().ask(request_, version)
-    assert (answer.error_code, answer.generation_id, answer.members) == (error, -1, [])
-    assert answer.protocol_name == (None if version >= 7 else "")
-    assert answer.member_id == request_.member_id
+    response = Groups().ask(request_, version)
+    assert (response.error_code, response.generation_id, response.members) == (error, -1, [])
+    assert response.protocol_name == (None if version >= 7 else "")
+    assert response.member_id == request_.member_id
 
 
 @pytest.mark.parametrize("version", versions(14))
@@ -76,9 +76,9 @@ def test_an_assignment_is_handed_out_in_each_version(version: int) -> None:
     groups = Groups()
     id = groups.ask(join(), 3).member_id
     given = [SyncGroupRequestAssignment(member_id=id, assignment=b"mine")]
-    answer = groups.ask(sync(id, version=version, assignments=given), version)
-    assert (answer.error_code, answer.assignment) == (0, b"mine")
-    assert answer.protocol_name == ("range" if version >= 5 else None)
+    response = groups.ask(sync(id, version=version, assignments=given), version)
+    assert (response.error_code, response.assignment) == (0, b"mine")
+    assert response.protocol_name == ("range" if version >= 5 else None)
     refused = groups.ask(sync("who", version=version), version)
     assert (refused.error_code, refused.assignment) == (ErrorCode.UNKNOWN_MEMBER_ID, b"")
     assert refused.protocol_name is None
@@ -90,8 +90,8 @@ def test_from_version_5_on_a_sync_names_its_protocol() -> None:
     for type, name in ((None, "range"), ("consumer", None), ("", "")):
         request = sync(id, version=4)
         request.protocol_type, request.protocol_name = type, name
-        answer = groups.ask(request, 5)
-        assert answer.error_code == ErrorCode.INCONSISTENT_GROUP_PROTOCOL
+        response = groups.ask(request, 5)
+        assert response.error_code == ErrorCode.INCONSISTENT_GROUP_PROTOCOL
 
 
 @pytest.mark.parametrize("version", versions(12))
@@ -118,21 +118,21 @@ def test_a_member_leaves_in_each_version(version: int) -> None:
     leave = LeaveGroupRequest(
         group_id="g", members=[MemberIdentity(member_id=id), MemberIdentity(member_id="who")]
     )
-    answer = groups.ask(leave, version)
-    assert answer.error_code == 0
-    assert [(each.member_id, each.error_code) for each in answer.members] == [
+    response = groups.ask(leave, version)
+    assert response.error_code == 0
+    assert [(each.member_id, each.error_code) for each in response.members] == [
         (id, 0),
         ("who", ErrorCode.UNKNOWN_MEMBER_ID),
     ]
-    assert answer.members[0].group_instance_id is None
+    assert response.members[0].group_instance_id is None
     assert groups.shard().groups["g"].state.value == "Empty"
 
 
 @pytest.mark.parametrize("version", versions(8))
 def test_an_offset_is_committed_in_each_version(version: int) -> None:
     groups = Groups()
-    answer = groups.ask(commit(version), version)
-    [topic] = answer.topics
+    response = groups.ask(commit(version), version)
+    [topic] = response.topics
     assert [(p.partition_index, p.error_code) for p in topic.partitions] == [(0, 0)]
     assert topic.name == ("orders" if version < 10 else "")
     assert bytes(topic.topic_id) == (TOPIC_ID if version >= 10 else bytes(16))
@@ -180,9 +180,9 @@ def test_an_error_for_one_partition_does_not_affect_the_others(version: int) -> 
     else:
         missing.name = "nothing"
     request.topics.append(missing)
-    answer = groups.ask(request, version)
+    response = groups.ask(request, version)
     unknown = ErrorCode.UNKNOWN_TOPIC_ID if version >= 10 else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    assert [[p.error_code for p in topic.partitions] for topic in answer.topics] == [
+    assert [[p.error_code for p in topic.partitions] for topic in response.topics] == [
         [
             0,
             ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
@@ -200,8 +200,8 @@ def test_a_negative_offset_is_returned_as_it_was_committed(version: int, offset:
     groups = Groups()
     request = commit(version)
     request.topics[0].partitions[0].committed_offset = offset
-    answer = groups.ask(request, version)
-    assert [part.error_code for part in answer.topics[0].partitions] == [0]
+    response = groups.ask(request, version)
+    assert [part.error_code for part in response.topics[0].partitions] == [0]
     assert groups.offset() == offset
 
 
@@ -218,8 +218,8 @@ def test_the_length_of_metadata_is_counted_in_utf_16_units() -> None:
 def test_offsets_are_fetched_in_each_version(version: int) -> None:
     groups = Groups()
     groups.ask(commit(), 9)
-    answer = groups.ask(fetch(version, indexes=(0, 1)), version)
-    topics = answer.topics if version < 8 else answer.groups[0].topics
+    response = groups.ask(fetch(version, indexes=(0, 1)), version)
+    topics = response.topics if version < 8 else response.groups[0].topics
     assert [
         (p.partition_index, p.committed_offset, p.committed_leader_epoch, p.metadata, p.error_code)
         for p in topics[0].partitions
@@ -235,8 +235,8 @@ def test_without_topics_all_offsets_are_fetched(version: int) -> None:
         request.topics = None
     else:
         request.groups[0].topics = None
-    answer = groups.ask(request, version)
-    [topic] = answer.topics if version < 8 else answer.groups[0].topics
+    response = groups.ask(request, version)
+    [topic] = response.topics if version < 8 else response.groups[0].topics
     assert topic.name == ("orders" if version < 10 else "")
     assert [p.committed_offset for p in topic.partitions] == [5]
     if version >= 10:
@@ -245,8 +245,8 @@ def test_without_topics_all_offsets_are_fetched(version: int) -> None:
 
 @pytest.mark.parametrize("version", versions(9))
 def test_a_missing_group_has_no_committed_offsets(version: int) -> None:
-    answer = Groups().ask(fetch(version, "none"), version)
-    topics = answer.topics if version < 8 else answer.groups[0].topics
+    response = Groups().ask(fetch(version, "none"), version)
+    topics = response.topics if version < 8 else response.groups[0].topics
     assert [(p.committed_offset, p.error_code) for p in topics[0].partitions] == [(-1, 0)]
 
 
@@ -254,8 +254,8 @@ def test_offsets_of_many_groups_are_fetched_at_once() -> None:
     groups = Groups()
     groups.ask(commit(), 9)
     request = OffsetFetchRequest(groups=[*fetch(9, "h").groups, *fetch(9).groups])
-    answer = groups.ask(request, 9)
-    told = [(g.group_id, g.topics[0].partitions[0].committed_offset) for g in answer.groups]
+    response = groups.ask(request, 9)
+    told = [(g.group_id, g.topics[0].partitions[0].committed_offset) for g in response.groups]
     assert told == [("h", -1), ("g", 5)]
     assert groups.ask(OffsetFetchRequest(groups=[]), 9).groups == []
 
@@ -263,8 +263,8 @@ def test_offsets_of_many_groups_are_fetched_at_once() -> None:
 def test_each_partition_of_an_unknown_topic_id_has_an_error() -> None:
     request = fetch(10)
     request.groups[0].topics[0].topic_id = TopicId(bytes(15) + b"x")  # type: ignore[index]
-    answer = Groups().ask(request, 10)
-    [part] = answer.groups[0].topics[0].partitions
+    response = Groups().ask(request, 10)
+    [part] = response.groups[0].topics[0].partitions
     assert (part.error_code, part.committed_offset) == (ErrorCode.UNKNOWN_TOPIC_ID, -1)
 
 
@@ -293,17 +293,17 @@ def test_offsets_are_deleted_where_nobody_subscribes() -> None:
     groups = Groups()
     assert groups.ask(delete(), 0).error_code == ErrorCode.GROUP_ID_NOT_FOUND
     groups.ask(commit(), 9)
-    answer = groups.ask(delete("orders", 0, 1, 7), 0)
-    assert answer.error_code == 0
-    assert [p.error_code for p in answer.topics[0].partitions] == [
+    response = groups.ask(delete("orders", 0, 1, 7), 0)
+    assert response.error_code == 0
+    assert [p.error_code for p in response.topics[0].partitions] == [
         0,
         0,
         ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
     ]
     assert groups.offset() == -1
     member(groups)
-    answer = groups.ask(delete(), 0)
-    [part] = answer.topics[0].partitions
+    response = groups.ask(delete(), 0)
+    [part] = response.topics[0].partitions
     assert part.error_code == ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC
 
 
@@ -312,19 +312,22 @@ def test_groups_are_listed_in_each_version(version: int) -> None:
     groups = Groups()
     member(groups)
     groups.ask(commit(group_id="h"), 9)
-    answer = groups.ask(ListGroupsRequest(), version)
-    assert answer.error_code == 0
-    assert [(g.group_id, g.protocol_type) for g in answer.groups] == [("g", "consumer"), ("h", "")]
+    response = groups.ask(ListGroupsRequest(), version)
+    assert response.error_code == 0
+    assert [(g.group_id, g.protocol_type) for g in response.groups] == [
+        ("g", "consumer"),
+        ("h", ""),
+    ]
     if version >= 4:
-        assert [g.group_state for g in answer.groups] == ["Stable", "Empty"]
-        answer = groups.ask(ListGroupsRequest(states_filter=["sTABLE"]), version)
-        assert [g.group_id for g in answer.groups] == ["g"]
+        assert [g.group_state for g in response.groups] == ["Stable", "Empty"]
+        response = groups.ask(ListGroupsRequest(states_filter=["sTABLE"]), version)
+        assert [g.group_id for g in response.groups] == ["g"]
     if version >= 5:
-        assert [g.group_type for g in answer.groups] == ["classic"]
-        answer = groups.ask(ListGroupsRequest(types_filter=["consumer"]), version)
-        assert answer.groups == []
-        answer = groups.ask(ListGroupsRequest(types_filter=["Classic"]), version)
-        assert len(answer.groups) == 2
+        assert [g.group_type for g in response.groups] == ["classic"]
+        response = groups.ask(ListGroupsRequest(types_filter=["consumer"]), version)
+        assert response.groups == []
+        response = groups.ask(ListGroupsRequest(types_filter=["Classic"]), version)
+        assert len(response.groups) == 2
 
 
 @pytest.mark.parametrize("version", versions(15))
@@ -334,8 +337,8 @@ def test_groups_are_described_in_each_version(version: int) -> None:
     groups.ask(commit(group_id="h"), 9)
     request = DescribeGroupsRequest(groups=["g", "h", "none"])
     request.include_authorized_operations = version >= 3
-    answer = groups.ask(request, version)
-    g, h, none = answer.groups
+    response = groups.ask(request, version)
+    g, h, none = response.groups
     assert (g.error_code, g.group_id, g.group_state) == (0, "g", "Stable")
     assert (g.protocol_type, g.protocol_data) == ("consumer", "range")
     [described] = g.members
@@ -378,9 +381,9 @@ def test_groups_are_deleted_in_each_version(version: int) -> None:
     member(groups)
     groups.ask(commit(group_id="h"), 9)
     names = ["g", "h", "h", "none"]
-    answer = groups.ask(DeleteGroupsRequest(groups_names=names), version)
+    response = groups.ask(DeleteGroupsRequest(groups_names=names), version)
     not_found = ErrorCode.GROUP_ID_NOT_FOUND
-    assert [(each.group_id, each.error_code) for each in answer.results] == [
+    assert [(each.group_id, each.error_code) for each in response.results] == [
         ("g", ErrorCode.NON_EMPTY_GROUP),
         ("h", 0),
         ("none", not_found),

@@ -34,8 +34,8 @@ from tests.support.core.broker.stage import TOPIC_ID, batch
 def test_a_broker_that_never_led_a_partition_of_groups_coordinates_none() -> None:
     groups = Groups(2)
     for request, version in everything():
-        answer = groups.ask(request, version, to=2)
-        assert errors_of(answer) == {ErrorCode.NOT_COORDINATOR}, request
+        response = groups.ask(request, version, to=2)
+        assert errors_of(response) == {ErrorCode.NOT_COORDINATOR}, request
     assert groups.ask(ListGroupsRequest(), 4, to=2).groups == []
 
 
@@ -44,8 +44,8 @@ def test_a_broker_that_loses_the_leadership_no_longer_coordinates() -> None:
     groups.ask(commit(), 9)
     groups.lead(2)
     for request, version in everything():
-        answer = groups.ask(request, version)
-        assert errors_of(answer) == {ErrorCode.NOT_COORDINATOR}, request
+        response = groups.ask(request, version)
+        assert errors_of(response) == {ErrorCode.NOT_COORDINATOR}, request
     assert groups.offset(to=2) == 5
 
 
@@ -76,13 +76,13 @@ def test_requests_wait_for_a_shard_for_a_limited_time() -> None:
     for request, version in everything():
         groups.say(request, version, to=2)
     groups.stage.wait(LOAD_WAIT_MS + 200, deliver=False)
-    for answer in groups.stage[2].answers():
+    for response in groups.stage[2].answers():
         # No member is removed while the coordinator is still loading.
-        is_beat = isinstance(answer, HeartbeatResponse)
+        is_beat = isinstance(response, HeartbeatResponse)
         expected = set() if is_beat else {ErrorCode.COORDINATOR_LOAD_IN_PROGRESS}
-        assert errors_of(answer) == expected, answer
-    answer = groups.ask(ListGroupsRequest(), 4, to=2)
-    assert (answer.error_code, answer.groups) == (ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, [])
+        assert errors_of(response) == expected, response
+    response = groups.ask(ListGroupsRequest(), 4, to=2)
+    assert (response.error_code, response.groups) == (ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, [])
 
 
 # --- fail over ----------------------------------------------------------------------------
@@ -165,8 +165,8 @@ def test_too_few_replicas_refuse_commits_and_serve_fetches() -> None:
     groups.ask(commit(), 9)
     groups.state(1, 0, isr=[1])
     groups.settle()
-    answer = groups.ask(commit(offset=6), 9)
-    assert errors_of(answer) == {ErrorCode.COORDINATOR_NOT_AVAILABLE}
+    response = groups.ask(commit(offset=6), 9)
+    assert errors_of(response) == {ErrorCode.COORDINATOR_NOT_AVAILABLE}
     assert groups.offset() == 5
 
 
@@ -198,11 +198,11 @@ def test_a_broker_that_closes_its_logs_coordinates_nothing_any_more() -> None:
     one.answers()
     one.hears(COORDINATOR, bus.Stop(controlled=False))
     assert not one.core.has_stopped
-    assert [errors_of(answer) for answer in one.answers()] == [{ErrorCode.NOT_COORDINATOR}]
+    assert [errors_of(response) for response in one.answers()] == [{ErrorCode.NOT_COORDINATOR}]
     # The next leader may be able to write it.
     groups.say(HeartbeatRequest(group_id="g", generation_id=1, member_id=id), 4)
     groups.say(fetch(9), 9)
-    told = [errors_of(answer) for answer in one.answers()]
+    told = [errors_of(response) for response in one.answers()]
     assert told == [{ErrorCode.NOT_COORDINATOR}] * 2
 
 
@@ -256,8 +256,8 @@ def test_a_record_that_cannot_be_decoded_stops_neither_broker_nor_log() -> None:
     assert not two.core.replicas[OFFSETS].offline
     assert any("cannot be loaded" in trace.text for trace in two.traced(Warned))
     for request, version in everything():
-        answer = groups.ask(request, version, to=2)
-        assert errors_of(answer) == {ErrorCode.COORDINATOR_NOT_AVAILABLE}, request
+        response = groups.ask(request, version, to=2)
+        assert errors_of(response) == {ErrorCode.COORDINATOR_NOT_AVAILABLE}, request
 
 
 def test_clients_do_not_produce_into_the_log_of_groups() -> None:
@@ -270,8 +270,8 @@ def test_clients_do_not_produce_into_the_log_of_groups() -> None:
         else:
             topic.name = OFFSETS_TOPIC
         request = ProduceRequest(acks=-1, timeout_ms=1_000, topic_data=[topic])
-        answer = groups.ask(request, version)
-        [part] = answer.responses[0].partition_responses
+        response = groups.ask(request, version)
+        [part] = response.responses[0].partition_responses
         assert part.error_code == ErrorCode.INVALID_TOPIC_EXCEPTION
     assert groups.stage[1].core.replicas[OFFSETS].log.log_end_offset == 0
 

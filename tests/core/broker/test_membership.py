@@ -15,7 +15,7 @@ from kcluster.wire.messages.init_producer_id import InitProducerIdRequest
 from tests.support.core.broker.stage import TOPIC_ID, TP, Member, Stage, produce, produced
 
 
-def test_registration_is_repeated_until_it_is_answered() -> None:
+def test_registration_is_repeated_until_it_gets_a_response() -> None:
     stage = Stage(0)
     member = stage.members[1] = Member(stage, 1, 1, SimDisk(), "clean")
     member.run()
@@ -36,7 +36,7 @@ def test_a_broker_is_ready_once_it_is_unfenced_and_has_the_metadata() -> None:
     assert member.heard(bus.Ready) == [bus.Ready(1, 1)]
 
 
-def test_requests_that_arrive_before_the_broker_is_ready_are_answered_later() -> None:
+def test_requests_that_arrive_before_the_broker_is_ready_get_responses_later() -> None:
     stage = Stage(0)
     member = stage.members[1] = Member(stage, 1, 1, SimDisk(), "clean")
     member.asks(produce(b"a"), 9)

@@ -75,7 +75,7 @@ def test_all_versions_of_produce_and_fetch_are_served() -> None:
         assert len(values_of(part.records)) == 11
 
 
-def test_acks_all_is_answered_when_the_follower_holds_the_batch() -> None:
+def test_acks_all_gets_a_response_when_the_follower_holds_the_batch() -> None:
     stage = pair()
     stage[1].asks(produce(b"a"), 9)
     assert stage[1].answers() == []
@@ -101,7 +101,7 @@ def test_acks_1_does_not_wait_for_followers() -> None:
     assert produced(stage[1].answer()).error_code == 0
 
 
-def test_acks_0_is_not_answered_and_an_error_closes_the_connection() -> None:
+def test_acks_0_gets_no_response_and_an_error_closes_the_connection() -> None:
     stage = single()
     stage[1].asks(produce(b"a", acks=0), 9)
     assert stage[1].answers() == []
@@ -132,7 +132,7 @@ def test_all_batches_of_a_turn_travel_in_one_push_and_one_acknowledgement() -> N
     [ack] = stage.waiting(bus.Ack)
     assert [entry.log_end_offset for entry in ack.entries] == [5]
     stage.deliver()
-    assert [produced(answer).base_offset for answer in member.answers()] == [0, 1, 2, 3, 4]
+    assert [produced(response).base_offset for response in member.answers()] == [0, 1, 2, 3, 4]
 
 
 def test_produce_times_out_after_the_timeout_of_the_request() -> None:
@@ -194,7 +194,7 @@ def test_a_duplicate_waits_for_the_high_watermark_as_its_original_did() -> None:
     stage[1].asks(produce(data=data), 9, correlation=2)
     assert stage[1].answers() == []
     stage.deliver()
-    assert [produced(answer).base_offset for answer in stage[1].answers()] == [0, 0]
+    assert [produced(response).base_offset for response in stage[1].answers()] == [0, 0]
     assert stage[1].records() == [b"a"]
 
 

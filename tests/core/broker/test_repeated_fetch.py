@@ -106,8 +106,8 @@ def outcome(seed: int) -> tuple[Any, ...]:
         elif what < 0.9:
             leader.hangs_up(random.randint(1, 3))
     stage.wait(100)
-    answers = [(reply.connection, reply.parts, reply.mute_ms) for reply in leader.replies]
-    return answers, leader.closed, leader.core.context.traffic.total()
+    responses = [(reply.connection, reply.parts, reply.mute_ms) for reply in leader.replies]
+    return responses, leader.closed, leader.core.context.traffic.total()
 
 
 @pytest.mark.parametrize("seed", quick_first(range(40), 12))

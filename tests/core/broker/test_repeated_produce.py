@@ -84,8 +84,8 @@ def outcome(seed: int) -> tuple[Any, ...]:
     stage.change(isr=[1])
     leader.run(Request(9, memoryview(frame_of(produce(b"too few"), 9, 1, "last"))))
     stage.wait(100)
-    answers = [(reply.connection, reply.parts, reply.mute_ms) for reply in leader.replies]
-    return answers, leader.closed, leader.records(), stage[2].records()
+    responses = [(reply.connection, reply.parts, reply.mute_ms) for reply in leader.replies]
+    return responses, leader.closed, leader.records(), stage[2].records()
 
 
 @pytest.mark.parametrize("seed", quick_first(range(40), 12))
@@ -120,8 +120,8 @@ def test_a_new_leader_epoch_answers_waiting_requests_with_an_error() -> None:
         stage[1].asks(produce(b"second"), version, correlation=correlation)
     assert not stage[1].replies
     stage.change(leader=2)
-    for answer, version in zip(stage[1].answers(), (9, 12), strict=True):
-        [topic] = answer.responses
+    for response, version in zip(stage[1].answers(), (9, 12), strict=True):
+        [topic] = response.responses
         [part] = topic.partition_responses
         assert part.error_code == 6, "NOT_LEADER_OR_FOLLOWER"
         assert part.current_leader.leader_id == (2 if version >= 10 else -1)

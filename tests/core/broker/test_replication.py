@@ -61,7 +61,7 @@ def test_a_lost_push_is_noticed_by_the_gap_before_the_next_one() -> None:
     write(stage, 1, b"b")
     stage.deliver()
     assert stage[2].records() == [b"a", b"b"]
-    assert [produced(answer).error_code for answer in stage[1].answers()] == [0, 0]
+    assert [produced(response).error_code for response in stage[1].answers()] == [0, 0]
 
 
 def test_a_lost_last_push_is_noticed_by_a_probe() -> None:
@@ -264,8 +264,8 @@ def test_a_new_leader_knows_no_latest_offset_before_its_epochs_start_is_committe
     assert latest(stage[2]).error_code == ErrorCode.OFFSET_NOT_AVAILABLE
     stage.tell(3)
     stage.deliver()
-    answer = latest(stage[2])
-    assert (answer.error_code, answer.offset) == (0, 1)
+    response = latest(stage[2])
+    assert (response.error_code, response.offset) == (0, 1)
 
 
 def test_a_follower_that_knows_a_newer_epoch_than_its_leader_waits() -> None:
@@ -328,7 +328,7 @@ def test_a_crashed_follower_opens_where_its_log_ends() -> None:
     write(stage, 1, b"b")
     stage.deliver()
     assert stage[3].records() == [b"a", b"b"]
-    assert [produced(answer).error_code for answer in stage[1].answers()] == [0, 0]
+    assert [produced(response).error_code for response in stage[1].answers()] == [0, 0]
 
 
 def test_a_follower_below_the_log_start_begins_there() -> None:
@@ -734,7 +734,7 @@ def test_a_follower_whose_log_failed_does_not_delay_writes() -> None:
     assert len(stage[1].answers()) == 1, "b waits for who is still in the ISR"
     stage.change(isr=[1, 3], partition_epoch=1)
     stage.deliver()
-    assert [produced(answer).error_code for answer in stage[1].answers()] == [0]
+    assert [produced(response).error_code for response in stage[1].answers()] == [0]
     assert stage[1].log.high_watermark == 2
 
 

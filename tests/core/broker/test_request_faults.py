@@ -95,9 +95,9 @@ def test_of_several_topics_only_the_meant_one_fails(after: bool) -> None:
 def test_metadata_with_an_error_still_names_the_brokers() -> None:
     leader = broken(error=ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, topic="orders")
     leader.asks(MetadataRequest(topics=[MetadataRequestTopic(name="orders")]), 9)
-    answer = leader.answer()
-    assert [topic.error_code for topic in answer.topics] == [3]
-    assert [broker.node_id for broker in answer.brokers] == [1]
+    response = leader.answer()
+    assert [topic.error_code for topic in response.topics] == [3]
+    assert [broker.node_id for broker in response.brokers] == [1]
 
 
 def test_a_late_request_takes_effect_late_and_holds_up_those_behind_it() -> None:
@@ -112,10 +112,10 @@ def test_a_late_request_takes_effect_late_and_holds_up_those_behind_it() -> None
     leader.stage.wait(1)
     assert leader.heard(FaultStruck) == [FaultStruck(1)]
     assert leader.records() == [b"third", b"first", b"second"]
-    assert [error(answer) for answer in leader.answers()] == [0, 0, 0]
+    assert [error(response) for response in leader.answers()] == [0, 0, 0]
 
 
-def test_a_late_answer_is_sent_at_once_when_the_fault_is_healed() -> None:
+def test_a_late_response_is_sent_at_once_when_the_fault_is_healed() -> None:
     leader = broken(api=PRODUCE, delay_ms=60_000, after=True)
     leader.asks(produce(b"value"), 9)
     assert (leader.records(), leader.replies) == ([b"value"], [])
@@ -132,7 +132,7 @@ def test_late_requests_of_a_closed_connection_are_dropped() -> None:
 
 
 @pytest.mark.parametrize(("after", "written"), [(False, []), (True, [b"value"])])
-def test_an_answer_can_be_missing_or_end_the_connection(after: bool, written: list[bytes]) -> None:
+def test_a_response_can_be_missing_or_end_the_connection(after: bool, written: list[bytes]) -> None:
     leader = broken(api=PRODUCE, no_answer=True, after=after)
     leader.asks(produce(b"value"), 9)
     assert (leader.replies, leader.closed, leader.records()) == ([], [], written)
@@ -157,19 +157,19 @@ def test_a_refused_produce_names_the_current_leader(others: list[str]) -> None:
     for name in others:
         request.topic_data.append(TopicProduceData(name=name))
     leader.asks(request, 10)
-    answer = leader.answer()
-    [part] = next(t.partition_responses for t in answer.responses if t.name == "orders")
+    response = leader.answer()
+    [part] = next(t.partition_responses for t in response.responses if t.name == "orders")
     assert (part.current_leader.leader_id, part.current_leader.leader_epoch) == (1, 0)
-    assert [endpoint.node_id for endpoint in answer.node_endpoints] == [1]
+    assert [endpoint.node_id for endpoint in response.node_endpoints] == [1]
 
 
 def test_a_refused_fetch_names_the_current_leader_without_waiting_for_records() -> None:
     leader = broken(error=REFUSED)
     leader.asks(fetch(0), 16)
-    answer = leader.answer()
-    [part] = answer.responses[0].partitions
+    response = leader.answer()
+    [part] = response.responses[0].partitions
     assert (part.current_leader.leader_id, part.current_leader.leader_epoch) == (1, 0)
-    assert [endpoint.node_id for endpoint in answer.node_endpoints] == [1]
+    assert [endpoint.node_id for endpoint in response.node_endpoints] == [1]
 
 
 def test_a_request_for_the_controller_is_not_forwarded() -> None:
@@ -188,6 +188,6 @@ def test_a_new_producer_keeps_its_order_when_its_first_batch_fails() -> None:
     ]
     for number in (0, 1, 0, 1):
         leader.asks(produce(data=batches[number]), 9, correlation=number)
-    codes = [error(answer) for answer in leader.answers()]
+    codes = [error(response) for response in leader.answers()]
     assert codes == [ErrorCode.REQUEST_TIMED_OUT, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, 0, 0]
     assert leader.records() == [b"first", b"second"]

@@ -186,8 +186,8 @@ def test_overdue_transactions_are_aborted_and_unused_ids_deleted() -> None:
     assert transactions.state() == "COMPLETE_ABORT"
     assert transactions.ask(end(producer), 4).error_code == FENCED
     transactions.stage.wait(3_600_000)
-    answer = transactions.ask(end(producer), 4)
-    assert answer.error_code == ErrorCode.INVALID_PRODUCER_ID_MAPPING
+    response = transactions.ask(end(producer), 4)
+    assert response.error_code == ErrorCode.INVALID_PRODUCER_ID_MAPPING
 
 
 def test_many_overdue_transactions_are_aborted_in_portions(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -300,9 +300,9 @@ def test_any_number_of_producers_may_wait_for_the_same_id() -> None:
         stage[1].asks(initialize(), 5, number, number)
     stage.deliver()
     stage.wait(BUSY_MS - 1)
-    answers = stage[1].answers()
-    assert [each.error_code for each in answers] == [0] * 20
-    assert [each.producer_epoch for each in answers] == list(range(2, 22))
+    responses = stage[1].answers()
+    assert [each.error_code for each in responses] == [0] * 20
+    assert [each.producer_epoch for each in responses] == list(range(2, 22))
 
 
 def test_requests_that_wait_learn_that_another_broker_coordinates_now() -> None:

@@ -56,15 +56,15 @@ class Processing(Transactions):
         """Commit an offset in the transaction of a producer. Returns the error."""
         if version < ADDING_VERSION:
             assert self.ask(adding(producer), version).error_code == 0
-        answer = self.ask(committing(producer, offset), version, to=self.groups)
-        return int(answer.topics[0].partitions[0].error_code)
+        response = self.ask(committing(producer, offset), version, to=self.groups)
+        return int(response.topics[0].partitions[0].error_code)
 
     def offset(self, version: int = 9, *, is_stable: bool = False) -> int | ErrorCode:
         """The committed offset, or its error."""
         request = fetch(version)
         request.require_stable = is_stable
-        answer = self.ask(request, version, to=self.groups)
-        found = answer.groups[0] if version >= 8 else answer
+        response = self.ask(request, version, to=self.groups)
+        found = response.groups[0] if version >= 8 else response
         part = found.topics[0].partitions[0]
         return ErrorCode(part.error_code) or int(part.committed_offset)
 
@@ -218,10 +218,10 @@ def test_offsets_outside_of_a_transaction_are_refused_or_added(version: int) -> 
     """TXN-6. Nobody would end their transaction. Version 5 adds them (KIP-890)."""
     processing = Processing(2)
     producer = processing.producer()
-    answer = processing.ask(committing(producer, 5), version, to=2)
+    response = processing.ask(committing(producer, 5), version, to=2)
     missing = ErrorCode.INVALID_TXN_STATE if version < 4 else ErrorCode.TRANSACTION_ABORTABLE
     expected = missing if version < ADDING_VERSION else ErrorCode.NONE
-    assert answer.topics[0].partitions[0].error_code == expected
+    assert response.topics[0].partitions[0].error_code == expected
     assert processing.state() == ("EMPTY" if expected else "ONGOING")
     assert processing.offset(is_stable=True) == (-1 if expected else UNSTABLE)
 
@@ -237,7 +237,7 @@ def test_only_the_first_offsets_of_a_transaction_wait_for_its_coordinator() -> N
     assert stage[2].answer().topics[0].partitions[0].error_code == 0
 
 
-def test_a_marker_before_the_answer_keeps_the_offsets_out() -> None:
+def test_a_marker_before_the_response_keeps_the_offsets_out() -> None:
     """TXN-6. KAFKA-14884."""
     processing = Processing(2)
     stage = processing.stage
@@ -245,12 +245,12 @@ def test_a_marker_before_the_answer_keeps_the_offsets_out() -> None:
     assert processing.ask(adding(producer), 4).error_code == 0
     stage[2].asks(committing(producer, 5), 4, 50, 50)
     stage.deliver_one(0)
-    [answer] = stage.wires
+    [response] = stage.wires
     stage.wires.clear()
     stage[1].asks(end(producer), 4, 60, 60)
     processing.settle()
     assert (stage[1].answer().error_code, processing.state()) == (0, "COMPLETE_COMMIT")
-    stage.wires.append(answer)
+    stage.wires.append(response)
     stage.deliver()
     refused = stage[2].answer().topics[0].partitions[0]
     assert refused.error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
@@ -281,8 +281,8 @@ def test_what_cannot_be_committed_is_refused() -> None:
         (committing(producer, 5, metadata="m" * 5000), ErrorCode.OFFSET_METADATA_TOO_LARGE),
         (nameless, ErrorCode.INVALID_GROUP_ID),
     ):
-        answer = processing.ask(request, 4)
-        assert answer.topics[0].partitions[0].error_code == error
+        response = processing.ask(request, 4)
+        assert response.topics[0].partitions[0].error_code == error
     assert processing.offset(is_stable=True) == -1
 
 

@@ -90,7 +90,7 @@ def test_a_transactional_batch_needs_a_transactional_id_in_the_request() -> None
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_a_marker_is_answered_when_it_is_committed(version: int) -> None:
+def test_a_marker_gets_a_response_when_it_is_committed(version: int) -> None:
     stage = pair()
     write(stage, b"a", producer=7)
     stage[1].asks(marker(7), version)
@@ -142,7 +142,9 @@ def test_a_fetch_that_waited_lists_the_aborted_transactions_as_well() -> None:
     assert stage[1].answers() == []
     stage[1].asks(marker(7, commits=False), 2)
     stage.deliver()
-    part = next(fetched(answer) for answer in stage[1].answers() if hasattr(answer, "responses"))
+    part = next(
+        fetched(response) for response in stage[1].answers() if hasattr(response, "responses")
+    )
     assert [each.producer_id for each in part.aborted_transactions] == [7]
 
 

@@ -69,7 +69,7 @@ def pair(**settings: str) -> Transactions:
 
 def outcomes(transactions: Transactions) -> list[tuple[int, int]]:
     """(error, base offset) of the answers to Produce requests."""
-    parts = [produced(answer) for answer in transactions.stage[1].answers()]
+    parts = [produced(response) for response in transactions.stage[1].answers()]
     return [(part.error_code, part.base_offset) for part in parts]
 
 
@@ -142,11 +142,11 @@ def test_one_question_is_about_all_partitions_that_wait() -> None:
     assert not any(errors(transactions.ask(add(producer, 0, 1, 2), 3)))
     for index in range(3):
         stage[1].asks(write(producer, index=index), V1, correlation=index)
-    questions = 0
+    requests = 0
     while stage.wires:
-        questions += len(stage.waiting(bus.KafkaRequest))
+        requests += len(stage.waiting(bus.KafkaRequest))
         stage.deliver_one(0)
-    assert questions == 2
+    assert requests == 2
     assert outcomes(transactions) == [(0, 0)] * 3
 
 
@@ -157,12 +157,12 @@ def test_a_marker_between_question_and_append_keeps_the_batch_out() -> None:
     stage = transactions.stage
     stage[1].asks(write(producer), V1)
     stage.deliver_one(0)
-    [answer] = stage.wires
+    [response] = stage.wires
     stage.wires.clear()
     stage[2].asks(end(producer, commits=False), 4, 99)
     transactions.settle()
     assert transactions.state(2) == "COMPLETE_ABORT"
-    stage.wires.append(answer)
+    stage.wires.append(response)
     stage.deliver()
     assert outcomes(transactions) == [(UNCERTAIN, -1)]
     stage[1].asks(write(producer), V1)
@@ -367,9 +367,9 @@ class Chaos:
     def learn(self) -> None:
         """Go on with the newest producer that was answered."""
         for id in (2, 3):
-            for answer in self.stage[id].answers():
-                if isinstance(answer, InitProducerIdResponse | EndTxnResponse):
-                    given = Producer(answer.producer_id, answer.producer_epoch)
+            for response in self.stage[id].answers():
+                if isinstance(response, InitProducerIdResponse | EndTxnResponse):
+                    given = Producer(response.producer_id, response.producer_epoch)
                     self.producer = max(self.producer, given)
 
 
@@ -389,8 +389,8 @@ def test_no_transaction_is_left_that_nobody_ends(
 def test_a_batch_and_a_marker_may_meet_in_any_order(version: int) -> None:
     """The question and its answer arrive between any of the messages that end the transaction."""
     outcomes = set()
-    for asked, answered in itertools.product(range(0, MESSAGES, 6), range(MESSAGES)):
-        if answered < asked:
+    for asked, responded in itertools.product(range(0, MESSAGES, 6), range(MESSAGES)):
+        if responded < asked:
             continue
         chaos = Chaos(version)
         stage = chaos.stage
@@ -398,20 +398,20 @@ def test_a_batch_and_a_marker_may_meet_in_any_order(version: int) -> None:
             chaos.take("add")
             stage.deliver()
         chaos.take("write")
-        question = stage.wires.pop()
-        answer: list[Any] = []
+        request = stage.wires.pop()
+        response: list[Any] = []
         for sent in range(MESSAGES):
             if sent == asked:
-                stage.wires.insert(0, question)
+                stage.wires.insert(0, request)
                 stage.deliver_one(0)
             if sent == 0:
-                chaos.take("commit" if answered % 2 else "abort")
-            if sent < answered:
+                chaos.take("commit" if responded % 2 else "abort")
+            if sent < responded:
                 # The leader gets the answer of the coordinator later.
-                answer += [wire for wire in stage.wires if is_answer(wire)]
+                response += [wire for wire in stage.wires if is_answer(wire)]
                 stage.wires = [wire for wire in stage.wires if not is_answer(wire)]
-            elif sent == answered:
-                stage.wires += answer
+            elif sent == responded:
+                stage.wires += response
             stage.deliver_one(0)
             stage.wait(0, deliver=False)
         check(chaos)

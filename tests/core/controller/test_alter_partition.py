@@ -90,11 +90,13 @@ def test_stale_broker_epoch_of_the_sender_is_refused_as_a_whole(p: Playbook) -> 
 def test_unknown_topic_and_partition_have_codes_of_their_own(p: Playbook) -> None:
     assert p.alter(1, [1], topic_id=bytes(16)).error == ErrorCode.UNKNOWN_TOPIC_ID
     change = bus.IsrChange(p.partition().topic_id, 7, 0, 0, [1], [p.epochs[1]])
-    answer = only(p.receive(1, bus.AlterPartition(p.epochs[1], 2, [change])), bus.PartitionAltered)
-    assert answer.outcomes[0].error == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    response = only(
+        p.receive(1, bus.AlterPartition(p.epochs[1], 2, [change])), bus.PartitionAltered
+    )
+    assert response.outcomes[0].error == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-def test_change_is_answered_only_when_it_is_durable(p: Playbook) -> None:
+def test_change_gets_a_response_only_when_it_is_durable(p: Playbook) -> None:
     p.holds_syncs = True
     state = p.partition()
     change = bus.IsrChange(state.topic_id, 0, 0, 0, [1, 2], [p.epochs[1], p.epochs[2]])
@@ -116,8 +118,8 @@ def test_the_next_change_sees_one_that_is_not_yet_on_disk(p: Playbook) -> None:
     p.holds_syncs = False
     p.sync()
     p.run()
-    answers = [send.message for send in p.sent if isinstance(send.message, bus.PartitionAltered)]
-    assert [answer.outcomes[0].error for answer in answers] == [
+    responses = [send.message for send in p.sent if isinstance(send.message, bus.PartitionAltered)]
+    assert [response.outcomes[0].error for response in responses] == [
         0,
         ErrorCode.INVALID_UPDATE_VERSION,
     ]

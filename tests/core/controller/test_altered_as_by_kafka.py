@@ -53,7 +53,7 @@ def p() -> Playbook:
 @pytest.mark.parametrize(
     "answer", ANSWERS, ids=lambda answer: f"{answer['resource']} {answer['name']}={answer['value']}"
 )
-def test_a_change_is_answered_as_by_kafka(p: Playbook, answer: dict[str, Any]) -> None:
+def test_a_change_gets_the_same_response_as_from_kafka(p: Playbook, answer: dict[str, Any]) -> None:
     resource, name = RESOURCES[answer["resource"]]
     key, value = answer["name"], answer["value"]
     response = change(p, (key, SET, value), resource=resource, name=name)

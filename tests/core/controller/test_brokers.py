@@ -7,12 +7,12 @@ from kcluster.wire.bus import servers as bus
 from tests.support.core.controller.playbook import Playbook, messages, only
 
 
-def test_registration_is_answered_with_the_image_and_an_epoch_that_is_its_offset() -> None:
+def test_registration_gets_a_response_with_the_image_and_an_epoch_that_is_its_offset() -> None:
     p = Playbook()
     sent = p.register(1)
-    answer = only(sent, bus.Registered)
+    response = only(sent, bus.Registered)
     image = r.decode_all(sent[0].payload[0])
-    assert answer.metadata_offset == answer.broker_epoch + 1
+    assert response.metadata_offset == response.broker_epoch + 1
     assert [type(record).__name__ for record in image] == ["ClusterCreated", "BrokerRegistered"]
     assert not p.image.is_alive(1)
 

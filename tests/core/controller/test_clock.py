@@ -23,7 +23,7 @@ def test_the_clock_moves_once_for_each_request_and_never_back() -> None:
     assert second.at_ms - first.at_ms == 3000, "the real time between them"
 
 
-def test_the_answer_waits_until_the_brokers_have_the_new_time() -> None:
+def test_the_response_waits_until_the_brokers_have_the_new_time() -> None:
     p = Playbook()
     p.join(1, 2)
     assert not messages(p.receive(SUPERVISOR, MoveClock(1, 7000)), SUPERVISOR)

@@ -159,7 +159,7 @@ def test_an_invalid_quota_is_refused_with_kafkas_message(
     assert (result.error_code, result.error_message) == (ErrorCode.INVALID_REQUEST, text)
 
 
-def test_the_answer_names_the_client_id_before_the_user(p: Playbook) -> None:
+def test_the_response_names_the_client_id_before_the_user(p: Playbook) -> None:
     asked = entry((("user", "alice"), ("client-id", "app")), ("producer_byte_rate", 5))
     [result] = forward(p, m.AlterClientQuotasRequest(entries=[asked]), 1).entries
     assert [part.entity_type for part in result.entity] == ["client-id", "user"]

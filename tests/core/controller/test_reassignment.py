@@ -257,8 +257,8 @@ def test_no_reassignment_begins_while_the_cluster_goes_down(p: Playbook) -> None
     request = apr.AlterPartitionReassignmentsRequest(topics=[])
     p.receive(1, bus.Forward(3, request.KEY, 1, "test", 1000), payload=[encode(request, 1)])
     p.pass_time(FORWARD_WAIT_MS)
-    answer = only(p.sent[start:], bus.Forwarded)
-    assert answer.error == ErrorCode.OPERATION_NOT_ATTEMPTED
+    response = only(p.sent[start:], bus.Forwarded)
+    assert response.error == ErrorCode.OPERATION_NOT_ATTEMPTED
 
 
 # --- the rules alone --------------------------------------------------------------------------

@@ -47,11 +47,11 @@ def asks(
     message = bus.Forward(number, request.KEY, version, "test", 1000, first_open)
     p.receive(1, message, payload=[encode(request, version)], **options)
     p.heartbeats()
-    answers = [send for send in p.sent[start:] if isinstance(send.message, bus.Forwarded)]
-    if not answers:
+    responses = [send for send in p.sent[start:] if isinstance(send.message, bus.Forwarded)]
+    if not responses:
         return None
     assert only(p.sent[start:], bus.Forwarded) == bus.Forwarded(number)
-    return decode(APIS[request.KEY].response, answers[0].payload[0], version)
+    return decode(APIS[request.KEY].response, responses[0].payload[0], version)
 
 
 def metadata(p: Playbook) -> list[Any]:
@@ -60,7 +60,7 @@ def metadata(p: Playbook) -> list[Any]:
 
 @pytest.mark.parametrize("change", CHANGES, ids=lambda change: type(change[0]).__name__)
 @pytest.mark.parametrize("next_one", [lambda p: p, restarted], ids=["running", "restarted"])
-def test_a_repeated_change_gets_the_answer_of_the_first_one(
+def test_a_repeated_change_gets_the_response_of_the_first_one(
     p: Playbook, change: tuple[Message, int], next_one: Callable[[Playbook], Playbook]
 ) -> None:
     before = metadata(p)
@@ -82,7 +82,7 @@ def test_a_change_that_was_not_written_is_made_by_the_next_controller(p: Playboo
     assert "new" in p.image.topics
 
 
-def test_a_snapshot_has_the_answers(p: Playbook) -> None:
+def test_a_snapshot_has_the_responses(p: Playbook) -> None:
     first = asks(p, 7, CREATION, 7)
     p.core.log.snapshot_records = 1
     asks(p, 8, DELETION, 6)
@@ -90,7 +90,7 @@ def test_a_snapshot_has_the_answers(p: Playbook) -> None:
     assert asks(restarted(p), 7, CREATION, 7) == first
 
 
-def test_the_answers_for_which_no_broker_waits_are_forgotten(p: Playbook) -> None:
+def test_the_responses_for_which_no_broker_waits_are_forgotten(p: Playbook) -> None:
     asks(p, 7, CREATION, 7)
     asks(p, 8, DELETION, 6, first_open=8)
     assert list(p.image.responses[1].responses) == [8]

@@ -127,9 +127,9 @@ def test_broker_that_is_too_far_behind_gets_the_whole_image(p: Playbook) -> None
     for name in ("u", "v"):
         p.make_topic(name)
     p.pass_time(200)
-    answer = only(p.heartbeat(1, 1), bus.Registered)
-    assert answer.broker_epoch == p.epochs[1]
-    assert answer.metadata_offset == p.core.log.committed_offset
+    response = only(p.heartbeat(1, 1), bus.Registered)
+    assert response.broker_epoch == p.epochs[1]
+    assert response.metadata_offset == p.core.log.committed_offset
 
 
 def test_lost_delta_is_sent_again_but_not_one_that_is_on_its_way(p: Playbook) -> None:
@@ -268,7 +268,7 @@ def test_control_connection_sees_the_committed_image(p: Playbook) -> None:
     assert r.decode_all(send.payload[0]) == p.image.records()
 
 
-def test_registration_is_not_answered_before_it_is_durable() -> None:
+def test_registration_gets_no_response_before_it_is_durable() -> None:
     p = Playbook()
     p.holds_syncs = True
     assert p.register(1) == []

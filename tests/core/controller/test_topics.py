@@ -211,7 +211,7 @@ def test_answer_waits_one_second_at_most(p: Playbook) -> None:
     only(p.sent[start:], bus.Forwarded)
 
 
-def test_the_answer_does_not_wait_for_a_broker_that_has_ended(p: Playbook) -> None:
+def test_the_response_does_not_wait_for_a_broker_that_has_ended(p: Playbook) -> None:
     request = ct.CreateTopicsRequest(topics=[topic("t")])
     start = len(p.sent)
     p.receive(1, bus.Forward(next(NUMBERS), 19, 7, None, 1000), payload=[encode(request, 7)])

@@ -227,7 +227,7 @@ def test_requests_that_wait_for_a_closed_shard_get_not_coordinator() -> None:
 # --- decisions ----------------------------------------------------------------------------
 
 
-def test_a_decision_is_answered_when_it_is_committed() -> None:
+def test_a_decision_gets_a_response_when_it_is_committed() -> None:
     scene = Scene()
     scene.write()
     assert scene.told == []
@@ -257,7 +257,7 @@ def test_an_append_that_fails_has_an_error_of_coordinators(
     assert (scene.shard.notes, scene.told, scene.deadlines.count) == ({}, [], 0)
 
 
-def test_a_decision_that_is_not_committed_in_time_is_answered_once() -> None:
+def test_a_decision_that_is_not_committed_in_time_gets_a_response_once() -> None:
     scene = Scene()
     scene.write()
     scene.wait(COMMIT_MS - 1)

@@ -429,12 +429,12 @@ def test_a_lookup_by_timestamp_ignores_empty_batches(seed: int) -> None:
     assert log.max_timestamp() == (-offset, timestamp)
     for wanted in range(WALL_MS - 110, WALL_MS + 900, 37):
         due = next((r for r in records_in(bench) if r.timestamp >= wanted), None)
-        answer = log.offset_for_timestamp(wanted)
+        response = log.offset_for_timestamp(wanted)
         if due is None:
-            assert answer is None
+            assert response is None
         else:
-            assert answer is not None
-            assert answer[:2] == (due.offset, due.timestamp)
+            assert response is not None
+            assert response[:2] == (due.offset, due.timestamp)
 
 
 def test_a_follower_can_catch_up_from_every_offset() -> None:

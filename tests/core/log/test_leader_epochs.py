@@ -62,7 +62,7 @@ def test_an_epoch_without_records_is_kept_and_ends_where_it_began() -> None:
     assert epochs.end_offset_for(1, 20) == (1, 20)
 
 
-def test_the_answer_for_a_missing_epoch_is_the_one_before_it() -> None:
+def test_the_response_for_a_missing_epoch_is_the_one_before_it() -> None:
     epochs = cache((0, 0), (1, 10), (4, 20))
     assert epochs.end_offset_for(3, 25) == (1, 20)
     assert epochs.end_offset_for(9, 25) == (4, 25)

@@ -39,9 +39,9 @@ def test_no_message_is_too_strange(messages: list[bytes]) -> None:
     ]
     for exchange in exchanges:
         for message in messages:
-            answer = exchange.evaluate(message)
-            assert not isinstance(answer, Accepted)
-            if isinstance(answer, Rejected | PasswordCheck):
+            response = exchange.evaluate(message)
+            assert not isinstance(response, Accepted)
+            if isinstance(response, Rejected | PasswordCheck):
                 break
 
 

@@ -32,7 +32,7 @@ def exchange(nonce: bytes = b"nonce", mechanism: ScramMechanism = SHA_256) -> Sc
     return ScramExchange(mechanism, USERS, "secret", nonce)
 
 
-def signed_in(client: ScramClient, mechanism: ScramMechanism = SHA_256) -> StepResult:
+def authenticated(client: ScramClient, mechanism: ScramMechanism = SHA_256) -> StepResult:
     broker = exchange(mechanism=mechanism)
     challenge = broker.evaluate(client.first())
     assert isinstance(challenge, Challenge)
@@ -52,19 +52,19 @@ def test_the_example_of_rfc_7677() -> None:
 
 
 @pytest.mark.parametrize("mechanism", ScramMechanism)
-def test_a_client_with_the_password_signs_in_and_can_trust_the_broker(
+def test_a_client_with_the_password_authenticates_and_can_trust_the_broker(
     mechanism: ScramMechanism,
 ) -> None:
     client = ScramClient("user", "pencil", mechanism.title)
-    answer = signed_in(client, mechanism)
-    assert isinstance(answer, Accepted)
-    assert answer.user == "user"
-    assert client.trusts(answer.token)
+    response = authenticated(client, mechanism)
+    assert isinstance(response, Accepted)
+    assert response.user == "user"
+    assert client.trusts(response.token)
 
 
 def test_a_wrong_password_and_an_unknown_user_look_the_same_until_the_end() -> None:
-    assert signed_in(ScramClient("user", "eraser")) == Rejected("the password is wrong", "user")
-    assert signed_in(ScramClient("nobody", "")) == Rejected("there is no such user", "nobody")
+    assert authenticated(ScramClient("user", "eraser")) == Rejected("the password is wrong", "user")
+    assert authenticated(ScramClient("nobody", "")) == Rejected("there is no such user", "nobody")
     challenges = [
         exchange().evaluate(ScramClient(user, "").first()) for user in ("nobody", "nobody", "user")
     ]
@@ -91,7 +91,7 @@ def test_secrets_are_compared_in_constant_time(monkeypatch: pytest.MonkeyPatch) 
         return given == known
 
     monkeypatch.setattr(hmac, "compare_digest", compare)
-    assert isinstance(signed_in(ScramClient("user", "pencil")), Accepted)
+    assert isinstance(authenticated(ScramClient("user", "pencil")), Accepted)
     check = PlainExchange(USERS, "").evaluate(b"\0user\0pencil")
     assert isinstance(check, PasswordCheck)
     assert check.run() == Accepted("user")
@@ -111,9 +111,9 @@ def test_names_may_have_the_characters_that_part_the_fields() -> None:
     client, broker = ScramClient(name, "p"), ScramExchange(SHA_256, users, "", b"nonce")
     challenge = broker.evaluate(client.first())
     assert isinstance(challenge, Challenge)
-    answer = broker.evaluate(client.last(challenge.token))
-    assert isinstance(answer, Accepted)
-    assert answer.user == name
+    response = broker.evaluate(client.last(challenge.token))
+    assert isinstance(response, Accepted)
+    assert response.user == name
 
 
 @pytest.mark.parametrize(
@@ -144,7 +144,7 @@ def test_the_keys_of_a_user_are_not_printed() -> None:
     assert "salt" not in shown
 
 
-def test_a_client_that_has_not_signed_in_leaves_few_bytes_in_the_broker() -> None:
+def test_a_client_that_has_not_authenticated_leaves_few_bytes_in_the_broker() -> None:
     long = "x" * 50_000
     scram = exchange()
     assert isinstance(scram.evaluate(f"n,,n={long},r={long}".encode()), Challenge)
@@ -164,7 +164,7 @@ def test_plain_accepts_passwords_around_the_size_of_a_block(length: int) -> None
 
 def test_the_first_message_needs_the_form_that_kafka_accepts() -> None:
     cases = first_messages.SCRAM
-    answers = {text: exchange().evaluate(text.encode()) for text in cases}
-    assert {text: isinstance(answer, Challenge) for text, answer in answers.items()} == cases
+    responses = {text: exchange().evaluate(text.encode()) for text in cases}
+    assert {text: isinstance(response, Challenge) for text, response in responses.items()} == cases
     why = "Kafka's SCRAM accepts only user names in ASCII"
-    assert answers["n,,n=jörg,r=x"] == Rejected(why, "jörg")
+    assert responses["n,,n=jörg,r=x"] == Rejected(why, "jörg")

@@ -96,7 +96,7 @@ def exchange() -> OauthExchange:
     return OauthExchange(RULES, NOW_MS)
 
 
-def test_a_client_signs_in_with_a_token() -> None:
+def test_a_client_authenticates_with_a_token() -> None:
     token = maker.signed(CLAIMS)
     accepted = Accepted("alice", ends_ms=NOW_MS + 60_000)
     assert exchange().evaluate(first(token)) == accepted
@@ -107,9 +107,9 @@ def test_a_client_signs_in_with_a_token() -> None:
 def test_a_client_learns_of_a_bad_token_before_the_error() -> None:
     broker = exchange()
     assert broker.evaluate(first(UNSIGNED)) == Challenge(INVALID)
-    answer = broker.evaluate(b"\x01")
-    assert isinstance(answer, Rejected)
-    assert answer.why.startswith("it is not signed")
+    response = broker.evaluate(b"\x01")
+    assert isinstance(response, Rejected)
+    assert response.why.startswith("it is not signed")
 
 
 @pytest.mark.parametrize("message", [b"", b"\x01", b"n,,", b"n,,\x01auth=Basic x\x01\x01", b"\xff"])

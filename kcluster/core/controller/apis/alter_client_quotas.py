@@ -22,7 +22,7 @@ from kcluster.core.metadata.quotas import (
     Entity,
 )
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.messages import alter_client_quotas_request as asked
+from kcluster.wire.messages import alter_client_quotas_request as wire
 from kcluster.wire.messages.alter_client_quotas import AlterClientQuotasResponse, EntryData
 
 WHOLE_WITHIN = 1e-6
@@ -30,7 +30,7 @@ WHOLE_WITHIN = 1e-6
 
 
 def decide(
-    context: DecisionContext, request: asked.AlterClientQuotasRequest, version: int
+    context: DecisionContext, request: wire.AlterClientQuotasRequest, version: int
 ) -> AlterClientQuotasResponse:
     times = Counter(_sorted(entry.entity) for entry in request.entries)
     results = []
@@ -48,7 +48,7 @@ def decide(
     return AlterClientQuotasResponse(entries=results)
 
 
-def _alter(context: DecisionContext, entry: asked.EntryData, *, validate_only: bool) -> None:
+def _alter(context: DecisionContext, entry: wire.EntryData, *, validate_only: bool) -> None:
     entity = _entity(entry.entity)
     changes: dict[str, float | None] = {}
     for op in entry.ops:
@@ -67,7 +67,7 @@ def _alter(context: DecisionContext, entry: asked.EntryData, *, validate_only: b
             context.decision.add(r.QuotaChanged(entity, key, value))
 
 
-def _entity(parts: list[asked.EntityData]) -> Entity:
+def _entity(parts: list[wire.EntityData]) -> Entity:
     if not parts:
         raise _invalid("Invalid empty client quota entity")
     kinds = [part.entity_type for part in parts]
@@ -86,11 +86,11 @@ def _entity(parts: list[asked.EntityData]) -> Entity:
     return _sorted(parts)
 
 
-def _sorted(parts: list[asked.EntityData]) -> Entity:
+def _sorted(parts: list[wire.EntityData]) -> Entity:
     return tuple(sorted(((part.entity_type, part.entity_name) for part in parts), key=str))
 
 
-def _value(op: asked.OpData) -> float:
+def _value(op: wire.OpData) -> float:
     key, value = op.key, op.value
     if key in NOT_HONOURED:
         raise _invalid(f"{key} is refused: {NOT_HONOURED[key]}.")

@@ -32,24 +32,24 @@ from tests.support.core.broker.apis.fake_broker import EMPTY, FakeBroker, ask, i
 @pytest.mark.parametrize("version", range(5))
 def test_api_versions_lists_exactly_the_served_apis(version: int) -> None:
     request = ApiVersionsRequest(client_software_name="lib", client_software_version="1.0-rc.1")
-    answer = ask(api_versions, FakeBroker(), request, version)
-    assert answer.error_code == 0
-    assert [a.api_key for a in answer.api_keys] == sorted(APIS)
-    [produce] = [a for a in answer.api_keys if a.api_key == 0]
+    response = ask(api_versions, FakeBroker(), request, version)
+    assert response.error_code == 0
+    assert [a.api_key for a in response.api_keys] == sorted(APIS)
+    [produce] = [a for a in response.api_keys if a.api_key == 0]
     assert (produce.min_version, produce.max_version) == (0, 13)
 
 
 @pytest.mark.parametrize("name", ["", "-lib", "lib.", "a lib", "lib\n"])
 def test_a_client_without_a_proper_software_name_is_refused(name: str) -> None:
     request = ApiVersionsRequest(client_software_name=name, client_software_version="1")
-    answer = ask(api_versions, FakeBroker(), request, 3)
-    assert answer.error_code == ErrorCode.INVALID_REQUEST
+    response = ask(api_versions, FakeBroker(), request, 3)
+    assert response.error_code == ErrorCode.INVALID_REQUEST
 
 
-def test_an_unknown_version_is_answered_with_the_supported_versions() -> None:
-    answer = decode(ApiVersionsResponse, encode(api_versions.unknown_version(), 0), 0)
-    assert answer.error_code == ErrorCode.UNSUPPORTED_VERSION
-    [only] = answer.api_keys
+def test_an_unknown_version_gets_a_response_with_the_supported_versions() -> None:
+    response = decode(ApiVersionsResponse, encode(api_versions.unknown_version(), 0), 0)
+    assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
+    [only] = response.api_keys
     assert (only.api_key, only.min_version, only.max_version) == (18, 0, 4)
 
 
@@ -64,23 +64,23 @@ def test_the_features_epoch_is_never_negative() -> None:
 @pytest.mark.parametrize("version", range(3))
 def test_the_cluster_is_described_without_its_fenced_brokers(version: int) -> None:
     broker = FakeBroker(image=image(r.BrokerFenced(3, 13)))
-    answer = ask(describe_cluster, broker, DescribeClusterRequest(), version)
-    assert answer.cluster_id == "cluster-of-three-brok1"
-    assert answer.controller_id == 1
-    assert [b.broker_id for b in answer.brokers] == [1, 2]
+    response = ask(describe_cluster, broker, DescribeClusterRequest(), version)
+    assert response.cluster_id == "cluster-of-three-brok1"
+    assert response.controller_id == 1
+    assert [b.broker_id for b in response.brokers] == [1, 2]
 
 
 def test_fenced_brokers_are_included_on_request() -> None:
     broker = FakeBroker(image=image(r.BrokerFenced(3, 13)))
-    answer = ask(describe_cluster, broker, DescribeClusterRequest(include_fenced_brokers=True), 2)
-    assert [(b.broker_id, b.is_fenced) for b in answer.brokers][-1] == (3, True)
+    response = ask(describe_cluster, broker, DescribeClusterRequest(include_fenced_brokers=True), 2)
+    assert [(b.broker_id, b.is_fenced) for b in response.brokers][-1] == (3, True)
 
 
 def test_a_request_for_controllers_is_refused() -> None:
-    answer = ask(describe_cluster, FakeBroker(), DescribeClusterRequest(endpoint_type=2), 1)
-    assert answer.error_code == ErrorCode.MISMATCHED_ENDPOINT_TYPE
-    answer = ask(describe_cluster, FakeBroker(), DescribeClusterRequest(endpoint_type=9), 1)
-    assert answer.error_code == ErrorCode.UNSUPPORTED_ENDPOINT_TYPE
+    response = ask(describe_cluster, FakeBroker(), DescribeClusterRequest(endpoint_type=2), 1)
+    assert response.error_code == ErrorCode.MISMATCHED_ENDPOINT_TYPE
+    response = ask(describe_cluster, FakeBroker(), DescribeClusterRequest(endpoint_type=9), 1)
+    assert response.error_code == ErrorCode.UNSUPPORTED_ENDPOINT_TYPE
 
 
 # --- DescribeTopicPartitions ----------------------------------------------------------------
@@ -94,13 +94,13 @@ def pages(broker: FakeBroker, names: list[str], limit: int) -> list[list[tuple[s
             response_partition_limit=limit,
             cursor=cursor,
         )
-        answer = ask(describe_topic_partitions, broker, request, 0)
-        out.append([(t.name, p.partition_index) for t in answer.topics for p in t.partitions])
-        if answer.next_cursor is None:
+        response = ask(describe_topic_partitions, broker, request, 0)
+        out.append([(t.name, p.partition_index) for t in response.topics for p in t.partitions])
+        if response.next_cursor is None:
             return out
         cursor = Cursor(
-            topic_name=answer.next_cursor.topic_name,
-            partition_index=answer.next_cursor.partition_index,
+            topic_name=response.next_cursor.topic_name,
+            partition_index=response.next_cursor.partition_index,
         )
 
 
@@ -241,7 +241,7 @@ def test_each_missing_resource_has_its_own_error() -> None:
 
 def test_the_list_of_loggers_is_empty() -> None:
     """Some tools request all types of resources, and must not fail because of this one."""
-    answer = described(FakeBroker(), 8, "1")
-    assert (answer.error_code, answer.configs) == (0, [])
+    response = described(FakeBroker(), 8, "1")
+    assert (response.error_code, response.configs) == (0, [])
     for resource, name in ((32, ""), (16, ""), (8, "2")):
         assert described(FakeBroker(), resource, name).error_code == ErrorCode.INVALID_REQUEST

@@ -26,13 +26,13 @@ def named(*names: str, **fields: bool) -> MetadataRequest:
 
 @pytest.mark.parametrize("version", range(14))
 def test_every_version_returns_brokers_and_leaders(version: int) -> None:
-    answer = ask(metadata, FakeBroker(), named("orders"), version)
-    assert [(b.node_id, b.port) for b in answer.brokers] == [(1, 19092), (2, 19093), (3, 19094)]
-    [topic] = answer.topics
+    response = ask(metadata, FakeBroker(), named("orders"), version)
+    assert [(b.node_id, b.port) for b in response.brokers] == [(1, 19092), (2, 19093), (3, 19094)]
+    [topic] = response.topics
     assert topic.name == "orders"
     assert [(p.partition_index, p.leader_id) for p in topic.partitions] == [(0, 1), (1, 2)]
     if version >= 1:
-        assert answer.controller_id == 1
+        assert response.controller_id == 1
     if version >= 7:
         assert topic.partitions[0].leader_epoch == 4
     if version >= 10:
@@ -75,8 +75,8 @@ def test_a_topic_that_is_requested_twice_is_returned_once() -> None:
 
 def test_unknown_and_invalid_topic_names_have_different_errors() -> None:
     broker = FakeBroker(settings=Settings({"auto.create.topics.enable": "false"}))
-    answer = ask(metadata, broker, named("nothing", "no/such", "x" * 250), 9)
-    assert [topic.error_code for topic in answer.topics] == [
+    response = ask(metadata, broker, named("nothing", "no/such", "x" * 250), 9)
+    assert [topic.error_code for topic in response.topics] == [
         ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
         ErrorCode.INVALID_TOPIC_EXCEPTION,
         ErrorCode.INVALID_TOPIC_EXCEPTION,
@@ -85,9 +85,9 @@ def test_unknown_and_invalid_topic_names_have_different_errors() -> None:
 
 def test_a_partition_without_leader_has_an_error_and_a_fenced_replica_is_offline() -> None:
     broker = FakeBroker(image=image(led(0, -1), r.BrokerFenced(3, 13)))
-    answer = ask(metadata, broker, named("orders"), 9)
-    assert [b.node_id for b in answer.brokers] == [1, 2]
-    first = answer.topics[0].partitions[0]
+    response = ask(metadata, broker, named("orders"), 9)
+    assert [b.node_id for b in response.brokers] == [1, 2]
+    first = response.topics[0].partitions[0]
     assert (first.leader_id, first.error_code) == (-1, ErrorCode.LEADER_NOT_AVAILABLE)
     assert first.offline_replicas == [3]
 
@@ -118,7 +118,7 @@ def test_permitted_operations_are_returned_only_on_request() -> None:
 # --- delayed answers ------------------------------------------------------------------------
 
 
-def test_an_answer_waits_for_the_successor_of_a_failed_leader() -> None:
+def test_a_response_waits_for_the_successor_of_a_failed_leader() -> None:
     broker = FakeBroker(dead={2})
     call = ask(metadata, broker, named("orders"), 9)
     [held] = broker.held
@@ -127,11 +127,11 @@ def test_an_answer_waits_for_the_successor_of_a_failed_leader() -> None:
     broker.image.replay(led(1, 3, leader_epoch=5))
     assert held.condition()
     held.then(Turn())
-    [answer] = call.answers
-    assert answer.topics[0].partitions[1].leader_id == 3
+    [response] = call.answers
+    assert response.topics[0].partitions[1].leader_id == 3
 
 
-def test_an_answer_waits_until_each_leader_replies_or_is_replaced() -> None:
+def test_a_response_waits_until_each_leader_replies_or_is_replaced() -> None:
     broker = FakeBroker()
     call = ask(metadata, broker, named("orders"), 9, brokers_reply=False)
     [held] = broker.held
@@ -145,7 +145,7 @@ def test_an_answer_waits_until_each_leader_replies_or_is_replaced() -> None:
     assert broker.other_brokers.silent(1) == set()
 
 
-def test_an_answer_is_sent_as_soon_as_the_leaders_have_replied() -> None:
+def test_a_response_is_sent_as_soon_as_the_leaders_have_replied() -> None:
     broker = FakeBroker()
     ask(metadata, broker, named("orders"), 9, brokers_reply=False)
     [held] = broker.held
@@ -153,10 +153,10 @@ def test_an_answer_is_sent_as_soon_as_the_leaders_have_replied() -> None:
     assert held.condition()
 
 
-def test_partitions_that_this_broker_leads_are_answered_at_once() -> None:
+def test_partitions_that_this_broker_leads_get_responses_at_once() -> None:
     broker = FakeBroker(image=image(led(1, 1)))
-    answer = ask(metadata, broker, named("orders"), 9, brokers_reply=False)
-    assert [p.leader_id for p in answer.topics[0].partitions] == [1, 1]
+    response = ask(metadata, broker, named("orders"), 9, brokers_reply=False)
+    assert [p.leader_id for p in response.topics[0].partitions] == [1, 1]
 
 
 def test_a_fenced_broker_stays_listed_for_10_seconds() -> None:
@@ -204,22 +204,22 @@ def test_without_a_successor_in_time_the_partition_has_no_leader() -> None:
     assert (second.leader_id, second.error_code) == (-1, ErrorCode.LEADER_NOT_AVAILABLE)
 
 
-def test_topics_without_a_failed_leader_are_answered_at_once() -> None:
+def test_topics_without_a_failed_leader_get_responses_at_once() -> None:
     broker = FakeBroker(dead={3})
     assert ask(metadata, broker, named("orders"), 9).topics[0].error_code == 0
 
 
 def created(**errors: int) -> memoryview:
-    answer = CreateTopicsResponse(
+    response = CreateTopicsResponse(
         topics=[CreatableTopicResult(name=n, error_code=code) for n, code in errors.items()]
     )
-    return memoryview(encode(answer, topic_creation.VERSION))
+    return memoryview(encode(response, topic_creation.VERSION))
 
 
-def test_a_missing_topic_is_created_and_the_answer_waits_for_it() -> None:
+def test_a_missing_topic_is_created_and_the_response_waits_for_it() -> None:
     broker = FakeBroker()
     call = ask(metadata, broker, named("fresh", "orders", "no/such"), 9)
-    [(_, key, version, body, client_id, _, answer)] = broker.forwarded
+    [(_, key, version, body, client_id, _, response)] = broker.forwarded
     assert (key, client_id) == (19, "a-client")
     request = decode(CreateTopicsRequest, body, version)
     assert [(t.name, t.num_partitions, t.replication_factor) for t in request.topics] == [
@@ -227,14 +227,14 @@ def test_a_missing_topic_is_created_and_the_answer_waits_for_it() -> None:
     ]
     broker.image.replay(r.TopicCreated("fresh", b"f" * 16))
     broker.image.replay(led(0, 3, topic_id=b"f" * 16))
-    answer(Turn(), 0, created(fresh=0))
+    response(Turn(), 0, created(fresh=0))
     fresh, orders, impossible = call.answers[0].topics
     assert (fresh.error_code, fresh.partitions[0].leader_id) == (0, 3)
     assert orders.error_code == 0
     assert impossible.error_code == ErrorCode.INVALID_TOPIC_EXCEPTION
 
 
-def test_an_answer_waits_for_a_topic_that_another_client_has_just_created() -> None:
+def test_a_response_waits_for_a_topic_that_another_client_has_just_created() -> None:
     broker = FakeBroker()
     call = ask(metadata, broker, named("fresh"), 9)
     broker.forwarded[0][-1](Turn(), 0, created(fresh=ErrorCode.TOPIC_ALREADY_EXISTS))
@@ -266,6 +266,6 @@ def test_no_topic_is_created_when_the_request_forbids_it() -> None:
         (FakeBroker(settings=Settings({"auto.create.topics.enable": "false"})), named("fresh"), 3),
         (FakeBroker(), named("__consumer_offsets"), 9),
     ):
-        answer = ask(metadata, broker, request, version)
-        assert answer.topics[0].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        response = ask(metadata, broker, request, version)
+        assert response.topics[0].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         assert broker.forwarded == []

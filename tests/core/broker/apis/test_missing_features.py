@@ -32,20 +32,20 @@ def test_no_user_has_credentials() -> None:
 
 def test_there_are_no_tokens() -> None:
     for version in (1, 2, 3):
-        answer = ask(
+        response = ask(
             describe_delegation_token,
             FakeBroker(),
             DescribeDelegationTokenRequest(owners=None),
             version,
         )
-        assert answer.error_code == ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED
+        assert response.error_code == ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED
 
 
 def test_api_versions_lists_the_features_that_there_are() -> None:
     for version in (3, 4):
         request = ApiVersionsRequest(client_software_name="a", client_software_version="1")
-        answer = ask(api_versions, FakeBroker(), request, version)
-        finalized = {each.name: each.max_version_level for each in answer.finalized_features}
+        response = ask(api_versions, FakeBroker(), request, version)
+        finalized = {each.name: each.max_version_level for each in response.finalized_features}
         assert finalized == {
             "group.version": 1,
             "metadata.version": 30,
@@ -53,7 +53,7 @@ def test_api_versions_lists_the_features_that_there_are() -> None:
             "transaction.version": 2,
         }
         supported = {
-            each.name: (each.min_version, each.max_version) for each in answer.supported_features
+            each.name: (each.min_version, each.max_version) for each in response.supported_features
         }
         assert supported == {
             "group.version": (1, 1),

@@ -1,4 +1,4 @@
-"""Every API says which rights it needs, in fields that exist."""
+"""Every API says which permissions it needs, in fields that exist."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from kcluster.wire.apis import APIS, Api
 from kcluster.wire.codec.plan import Struct, fields_of
 
 
-def test_every_api_declares_its_rights() -> None:
+def test_every_api_declares_its_permissions() -> None:
     served = {api.name for api in APIS.values()}
     assert served <= set(NEEDS) <= served | {gap.name for gap in GAPS.values()}
 

@@ -115,7 +115,9 @@ def two_topics(request: Any, field: str) -> Any:
 
 
 @pytest.mark.parametrize("api", APIS.values(), ids=lambda api: api.name)
-def test_without_rights_every_version_is_refused(stage: Stage, broker: Member, api: Api) -> None:
+def test_without_permissions_every_version_is_refused(
+    stage: Stage, broker: Member, api: Api
+) -> None:
     if not NEEDS[api.name].asked:
         pytest.skip("it needs no right")
     for version in range(api.versions.low, api.versions.high + 1):
@@ -143,15 +145,15 @@ def test_a_restarted_broker_has_all_acls_before_it_serves_clients(stage: Stage) 
 
 @pytest.mark.parametrize("api", APIS.values(), ids=lambda api: api.name)
 def test_a_super_user_and_the_owner_are_not_refused(stage: Stage, broker: Member, api: Api) -> None:
-    rights = broker.core.context.authorization
-    assert rights is not None
+    authorization = broker.core.context.authorization
+    assert authorization is not None
     allow(stage, *(acl(Operation.ALL, "*", kind, Permission.DENY) for kind in OPERATIONS))
     version = api.versions.high
     request = decode(api.request, encode(example(api.request), version), version)
     broker.core.connections.of(1).user = "admin"
     broker.asks(request, version)
-    for answer in broker.answers():
-        assert REFUSALS.isdisjoint(errors(answer))
+    for response in broker.answers():
+        assert REFUSALS.isdisjoint(errors(response))
 
 
 def test_a_refusal_is_reported_with_its_cause(stage: Stage, broker: Member) -> None:
@@ -178,14 +180,14 @@ def test_a_topic_without_the_right_is_refused_and_the_others_are_written(
     request = produce(b"a")
     request.topic_data[0].topic_id = TOPIC_ID
     broker.asks(two_topics(request, "topic_data"), version)
-    answer = broker.answer()
-    codes = [topic.partition_responses[0].error_code for topic in answer.responses]
+    response = broker.answer()
+    codes = [topic.partition_responses[0].error_code for topic in response.responses]
     assert codes == [OF_TOPIC, 0]
     assert broker.records() == [b"a"]
 
 
 @pytest.mark.parametrize("rules", [[], [acl(WRITE)]])
-def test_a_producer_that_expects_no_answer_loses_its_connection(
+def test_a_producer_that_expects_no_response_loses_its_connection(
     stage: Stage, broker: Member, rules: list[Acl]
 ) -> None:
     allow(stage, *rules)
@@ -234,7 +236,7 @@ def test_a_right_that_is_taken_away_ends_for_repeated_requests_too(
         stage.dictate(r.AclDeleted(denied))
 
 
-def test_every_answer_follows_the_acls_of_its_moment(stage: Stage, broker: Member) -> None:
+def test_every_response_follows_the_acls_of_its_moment(stage: Stage, broker: Member) -> None:
     """Users repeat their requests while ACLs come and go. Both remembered decisions and the short
     way for repeated requests have to give what a new decision gives."""
     random = Random(5)
@@ -292,7 +294,7 @@ def test_a_fetch_that_waits_gets_no_records_after_its_right_has_ended(
 
 
 @pytest.mark.parametrize("after", [False, True])
-def test_a_fault_on_demand_leaves_the_refusals_in_the_answer(
+def test_a_fault_on_demand_leaves_the_refusals_in_the_response(
     stage: Stage, broker: Member, after: bool
 ) -> None:
     allow(stage, acl(WRITE))
@@ -350,7 +352,7 @@ def test_a_topic_that_exists_looks_like_one_that_does_not(
     assert described(broker, md.MetadataRequest(topics=None), version) == []
 
 
-def test_metadata_answers_in_the_order_of_the_request(stage: Stage, broker: Member) -> None:
+def test_metadata_responds_in_the_order_of_the_request(stage: Stage, broker: Member) -> None:
     allow(stage, acl(DESCRIBE), acl(DESCRIBE, "zzz"))
     request = asked("returns", "orders", "zzz", "missing")
     request.allow_auto_topic_creation = False
@@ -387,9 +389,9 @@ def test_pages_of_topics_show_no_hidden_one(stage: Stage, broker: Member) -> Non
     assert broker.answer().topics == []
     allow(stage, acl(DESCRIBE))
     broker.asks(request, 0)
-    answer = broker.answer()
-    assert [topic.name for topic in answer.topics] == ["orders"]
-    assert answer.next_cursor is None
+    response = broker.answer()
+    assert [topic.name for topic in response.topics] == ["orders"]
+    assert response.next_cursor is None
 
 
 def test_a_topic_is_created_automatically_only_with_the_right_to(
@@ -458,8 +460,8 @@ def test_a_topic_id_is_named_only_to_clients_that_may_describe_the_topic(
     allow(stage, acl(DESCRIBE))
     states = [DeleteTopicState(name=None, topic_id=TopicId(id)) for id in (TOPIC_ID, RETURNS_ID)]
     broker.asks(DeleteTopicsRequest(topics=states), 6)
-    answers = [(topic.error_code, topic.name) for topic in broker.answer().responses]
-    assert answers == [(OF_TOPIC, "orders"), (OF_TOPIC, None)]
+    responses = [(topic.error_code, topic.name) for topic in broker.answer().responses]
+    assert responses == [(OF_TOPIC, "orders"), (OF_TOPIC, None)]
 
 
 def test_a_topic_that_only_the_controller_knows_is_not_deleted(
@@ -515,8 +517,8 @@ def test_a_pattern_finds_only_topics_that_the_member_may_see() -> None:
         group_id="g", member_id="m", rebalance_timeout_ms=1000, subscribed_topic_regex=".*",
         topic_partitions=[],
     )  # fmt: skip
-    answer = groups.ask(request, 1)
-    assert [each.topic_id for each in answer.assignment.topic_partitions] == [TOPIC_ID]
+    response = groups.ask(request, 1)
+    assert [each.topic_id for each in response.assignment.topic_partitions] == [TOPIC_ID]
     allow(stage, acl(READ, "returns"))
     later = ConsumerGroupHeartbeatRequest(group_id="g", member_id="m", member_epoch=1)
     assigned = groups.ask(later, 1).assignment.topic_partitions
@@ -539,7 +541,7 @@ def test_a_pattern_finds_only_topics_that_the_member_may_see() -> None:
         (acl(Operation.IDEMPOTENT_WRITE, CLUSTER_NAME, CLUSTER), 0),
     ],
 )
-def test_an_idempotent_producer_needs_one_of_two_rights(
+def test_an_idempotent_producer_needs_one_of_two_permissions(
     stage: Stage, broker: Member, rule: Acl | None, error: int
 ) -> None:
     allow(stage, *([] if rule is None else [rule]))
@@ -582,7 +584,7 @@ def test_configs_are_refused_with_the_error_of_their_resource(stage: Stage, brok
     assert results == [("g", OF_GROUP), ("1", OF_CLUSTER), ("orders", 0), ("returns", OF_TOPIC)]
 
 
-def test_a_broker_without_acls_asks_for_no_rights() -> None:
+def test_a_broker_without_acls_asks_for_no_permissions() -> None:
     stage = Stage()
     assert stage[1].core.context.authorization is None
     allow(stage, acl(Operation.ALL, permission=Permission.DENY))

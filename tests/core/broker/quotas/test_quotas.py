@@ -165,9 +165,9 @@ def test_a_producer_over_its_quota_is_throttled_and_its_records_are_kept(
     assert member.answer().throttle_time_ms == 0
     member.asks(produce(b"x" * 500, acks=1), 9)
     (muted_ms,) = mutes(member)
-    answer = member.answer()
-    assert produced(answer).error_code == 0
-    assert answer.throttle_time_ms == muted_ms > 1000
+    response = member.answer()
+    assert produced(response).error_code == 0
+    assert response.throttle_time_ms == muted_ms > 1000
     assert member.log.log_end_offset == 2
     stage.wait(muted_ms + 1)
     member.asks(MetadataRequest(topics=[]), 12)
@@ -177,7 +177,7 @@ def test_a_producer_over_its_quota_is_throttled_and_its_records_are_kept(
     assert told.counters.throttled == monitoring.Throttled(1, muted_ms)
 
 
-def test_a_throttled_producer_with_acks_0_gets_no_answer(stage: Stage) -> None:
+def test_a_throttled_producer_with_acks_0_gets_no_response(stage: Stage) -> None:
     limit(stage, PRODUCER_BYTE_RATE, 10)
     member = stage[1]
     member.asks(produce(b"x" * 500, acks=0), 9)
@@ -194,24 +194,24 @@ def test_a_consumer_over_its_quota_gets_no_records_until_it_has_waited(stage: St
     limit(stage, CONSUMER_BYTE_RATE, 100)
     # With 11 windows, 1000 bytes may be read at once. More could never be read.
     member.asks(fetch(0), 12)
-    answer = member.answer()
-    assert answer.throttle_time_ms == 0
-    assert 500 < len(bytes(fetched(answer).records)) < 1000
+    response = member.answer()
+    assert response.throttle_time_ms == 0
+    assert 500 < len(bytes(fetched(response).records)) < 1000
     member.asks(fetch(1), 12)
     (muted_ms,) = mutes(member)
-    answer = member.answer()
-    assert (answer.error_code, answer.responses) == (0, [])
-    assert answer.throttle_time_ms == muted_ms > 0
+    response = member.answer()
+    assert (response.error_code, response.responses) == (0, [])
+    assert response.throttle_time_ms == muted_ms > 0
     read = member.core.context.traffic.total().bytes_out
     waited_ms = 0
-    while answer.throttle_time_ms:
-        waited_ms += answer.throttle_time_ms
-        stage.wait(answer.throttle_time_ms)
+    while response.throttle_time_ms:
+        waited_ms += response.throttle_time_ms
+        stage.wait(response.throttle_time_ms)
         member.asks(fetch(1), 12)
-        answer = member.answer()
+        response = member.answer()
     # Records that were left out do not count. So it waits only because of the first answer.
     assert waited_ms < 14_000
-    given = len(bytes(fetched(answer).records))
+    given = len(bytes(fetched(response).records))
     assert member.core.context.traffic.total().bytes_out == read + given
 
 
@@ -222,9 +222,9 @@ def test_a_batch_larger_than_the_whole_quota_is_returned_and_counts(stage: Stage
         member.asks(produce(b"x" * 5000, acks=1), 9)
     member.answers()
     member.asks(fetch(0), 12)
-    answer = member.answer()
-    assert len(bytes(fetched(answer).records)) > 5000
-    assert answer.throttle_time_ms > 400_000
+    response = member.answer()
+    assert len(bytes(fetched(response).records)) > 5000
+    assert response.throttle_time_ms > 400_000
     member.asks(fetch(1), 12)
     assert member.answer().responses == []
     stage.wait(11_000)
@@ -250,22 +250,22 @@ def test_request_time_throttles_every_api_and_for_one_window_at_most(stage: Stag
     member = stage[1]
     ticks = iter(range(1, 10**15, 40_000_000))
     member.core.context.quotas._stopwatch = ticks.__next__
-    answers: list[Any] = []
+    responses: list[Any] = []
     for _ in range(5):
         member.asks(MetadataRequest(topics=[]), 12)
-        answers.append((mutes(member)[0], member.answer().throttle_time_ms))
-    assert answers[0] == (0, 0)
-    assert answers[-1] == (1000, 1000)
+        responses.append((mutes(member)[0], member.answer().throttle_time_ms))
+    assert responses[0] == (0, 0)
+    assert responses[-1] == (1000, 1000)
 
 
-def test_each_answer_of_a_pipeline_has_its_throttle_time(stage: Stage) -> None:
+def test_each_response_of_a_pipeline_has_its_throttle_time(stage: Stage) -> None:
     limit(stage, PRODUCER_BYTE_RATE, 100)
     member = stage[1]
     for number in range(4):
         member.asks(produce(b"x" * 1000, acks=1), 9, correlation=number)
     muted = mutes(member)
     assert muted == sorted(muted)
-    assert [answer.throttle_time_ms for answer in member.answers()] == muted
+    assert [response.throttle_time_ms for response in member.answers()] == muted
     assert muted[-1] > 20_000
 
 
@@ -290,12 +290,12 @@ def described(stage: Stage, *components: tuple[str, int, str | None], strict: bo
         strict=strict,
     )
     stage[1].asks(request, 1)
-    answer = stage[1].answer()
-    if answer.error_code:
-        return answer.error_code, answer.error_message
+    response = stage[1].answer()
+    if response.error_code:
+        return response.error_code, response.error_message
     return {
         tuple(sorted((part.entity_type, part.entity_name) for part in entry.entity))
-        for entry in answer.entries
+        for entry in response.entries
     }
 
 

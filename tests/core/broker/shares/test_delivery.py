@@ -43,10 +43,10 @@ def test_members_get_different_whole_batches() -> None:
     queue = Queue().fill(3, 3, 3)
     a, b = queue.worker("a"), queue.worker("b")
     a.begin_fetch(max_records=4)
-    answer = a.answer()
-    assert acquired(answer) == [(0, 5, 1)]
-    assert [each.offset for each in values_of(parts_of(answer)[0].records)] == list(range(6))
-    assert answer.acquisition_lock_timeout_ms == LOCK_MS
+    response = a.answer()
+    assert acquired(response) == [(0, 5, 1)]
+    assert [each.offset for each in values_of(parts_of(response)[0].records)] == list(range(6))
+    assert response.acquisition_lock_timeout_ms == LOCK_MS
     assert b.fetch() == [(6, 8, 1)]
     assert a.fetch() == []
 
@@ -310,7 +310,7 @@ def test_a_right_is_checked_for_each_partition_of_the_session() -> None:
         ("by_duration:P99999999999D", 0),
     ],
 )
-def test_the_start_is_stored_before_the_first_answer(reset: str, start: int) -> None:
+def test_the_start_is_stored_before_the_first_response(reset: str, start: int) -> None:
     queue = Queue(auto_offset_reset=reset).fill(2)  # the records are 1,000 s old
     worker = queue.worker()
     worker.begin_fetch(max_records=0)
@@ -357,8 +357,8 @@ def test_monitoring_shows_who_holds_which_records() -> None:
     worker.fetch()
     worker.acknowledge((1, 1, RELEASE), (2, 2, ACCEPT))
     queue.stage[1].hears(-7, monitoring.DescribeShares(1, "g"))
-    [answer] = queue.stage[1].heard(monitoring.Shares)
-    [live] = (each for each in answer.partitions if each.is_live)
+    [response] = queue.stage[1].heard(monitoring.Shares)
+    [live] = (each for each in response.partitions if each.is_live)
     assert [(each.state, each.delivery_count, each.member_id) for each in live.ranges] == [
         ("acquired", 1, "a"),
         ("available", 1, ""),

@@ -30,9 +30,9 @@ def test_a_new_leader_delivers_all_that_was_not_accepted() -> None:
     old.acknowledge((1, 1, ACCEPT), (2, 2, RELEASE), (4, 4, ACCEPT))
     queue.elect(ORDERS, 2)
     old.begin_acknowledge((0, 0, ACCEPT))
-    answer = old.answer()
-    assert error_of(answer) == ErrorCode.NOT_LEADER_OR_FOLLOWER
-    assert parts_of(answer)[0].current_leader.leader_id == answer.node_endpoints[0].node_id == 2
+    response = old.answer()
+    assert error_of(response) == ErrorCode.NOT_LEADER_OR_FOLLOWER
+    assert parts_of(response)[0].current_leader.leader_id == response.node_endpoints[0].node_id == 2
     assert queue.worker(to=2).fetch() == [(0, 0, 1), (2, 2, 2), (3, 3, 1), (5, 5, 1)]
 
 

@@ -101,7 +101,7 @@ def completing() -> Story:
     return group
 
 
-def test_a_repeated_join_gets_the_same_answer() -> None:
+def test_a_repeated_join_gets_the_same_response() -> None:
     group = completing()
     group >> Join("b") << Joined("b", 3)
     group >> Join("a") << Joined("a", 3, leads="a,b")
@@ -339,7 +339,7 @@ def test_the_topics_of_a_subscription_count_that_lacks_the_fields_of_its_version
     assert group.group.subscribed_topics() == {"orders"}
 
 
-def test_nothing_is_answered_before_it_is_committed() -> None:
+def test_nothing_gets_a_response_before_it_is_committed() -> None:
     group = Story(replicates=False)
     group >> Join("a") << Joined("a", 1, leads="a")
     group >> Sync("a", {"a": b"x"})

@@ -37,8 +37,8 @@ FENCED = ErrorCode.FENCED_INSTANCE_ID
 def test_a_session_timeout_is_within_the_bounds(session_ms: int, is_taken: int) -> None:
     group = Story(min_session_timeout_ms=100, max_session_timeout_ms=500)
     group >> Join("a", session_ms=session_ms)
-    answer = Joined("a", 1, "a") if is_taken else Refused("a", ErrorCode.INVALID_SESSION_TIMEOUT)
-    group << answer
+    response = Joined("a", 1, "a") if is_taken else Refused("a", ErrorCode.INVALID_SESSION_TIMEOUT)
+    group << response
     assert len(group.shard.groups) == is_taken
 
 
@@ -102,7 +102,7 @@ def test_an_invented_member_id_is_unknown() -> None:
     assert other.shard.groups == {}
 
 
-def test_a_new_member_that_waits_for_its_first_answer_is_not_kept_for_ever() -> None:
+def test_a_new_member_that_waits_for_its_first_response_is_not_kept_for_ever() -> None:
     # The member sends no heartbeats while it waits, so its client may have gone. Its rebalance
     # may take long.
     group = stable("a")
@@ -279,7 +279,7 @@ def test_the_replacement_of_a_static_member_survives_a_fail_over() -> None:
     group >> Sync("c") << Synced("c", b"2")
 
 
-def test_a_static_member_that_comes_back_is_answered_when_that_is_committed() -> None:
+def test_a_static_member_that_comes_back_gets_a_response_when_that_is_committed() -> None:
     group = static()
     group.replicates = False
     group >> Join("c", instance="two", version=9)

@@ -118,9 +118,9 @@ class Run:
     def happen(self, event: Any, *, asks: bool = True) -> None:
         self.asked += asks
         self.story >> event
-        for answer in self.story.forget_all():
+        for response in self.story.forget_all():
             self.answered += 1
-            self._heard(answer)
+            self._heard(response)
 
     def _heard(self, answer: Any) -> None:
         name = answer.name

@@ -107,7 +107,7 @@ def test_a_leader_that_leaves_is_followed_by_the_next() -> None:
     group.any(Joined("b", 3, "b,c"), Joined("c", 3)).end()
 
 
-def test_a_member_that_joins_again_while_it_waits_is_answered_each_time() -> None:
+def test_a_member_that_joins_again_while_it_waits_gets_a_response_each_time() -> None:
     # KafkaJS does this on one connection, and expects all answers to have the same id.
     group = stable("a", "b")
     group >> Join("a")
@@ -116,7 +116,7 @@ def test_a_member_that_joins_again_while_it_waits_is_answered_each_time() -> Non
     group.any(Joined("a", 3, "a,b"), Joined("a", 3, "a,b"), Joined("b", 3)).end()
 
 
-def test_too_many_repeated_joins_are_answered_before_the_rebalance_is_over() -> None:
+def test_too_many_repeated_joins_get_responses_before_the_rebalance_is_over() -> None:
     group = stable("a", "b")
     for _ in range(REPEATED_MAX):
         group >> Join("a")

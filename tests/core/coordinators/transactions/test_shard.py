@@ -224,12 +224,12 @@ def test_the_number_of_unanswered_marker_requests_is_limited(
     batch = [records.record(f"id-{number}", open_one) for number in range(5)]
     coordinator = Coordinator(log=FakeShardLog(batch, 5))
     coordinator.commit()
-    answered = 0
+    responded = 0
     while coordinator.markers:
         assert len(coordinator.markers) <= 2
         coordinator.markers.pop(0).answer(coordinator.turn)
-        answered += 1
-    assert answered == 5
+        responded += 1
+    assert responded == 5
     assert len(coordinator.log.records) == 15
 
 

@@ -88,7 +88,7 @@ def cells() -> list[tuple[str, str, str]]:
 def test_an_event_makes_of_a_state_what_the_table_says(event: str, state: str, cell: str) -> None:
     known = stored(State[state], previous_producer_id=PRODUCER.id if "again" in event else -1)
     coordinator = Coordinator(known, settings=TransactionSettings(expiration_ms=EXPIRATION_MS))
-    answers = EVENTS[event](coordinator) or coordinator.commit()
+    responses = EVENTS[event](coordinator) or coordinator.commit()
     result, _, error = cell.partition(" ")
     written = coordinator.written[1:]
     if result == ".":
@@ -108,10 +108,10 @@ def test_an_event_makes_of_a_state_what_the_table_says(event: str, state: str, c
         assert new.producer == Producer(PRODUCER.id, PRODUCER.epoch + int(raised or 0))
     if event in ("marked", "overdue", "unused"):
         return
-    [answer] = answers
-    assert (answer if isinstance(answer, ErrorCode) else 0) == ERRORS.get(error, 0)
-    if isinstance(answer, Producer):
-        assert answer == coordinator.last.producer
+    [response] = responses
+    assert (response if isinstance(response, ErrorCode) else 0) == ERRORS.get(error, 0)
+    if isinstance(response, Producer):
+        assert response == coordinator.last.producer
 
 
 # --- producers ----------------------------------------------------------------------------
@@ -209,8 +209,8 @@ def test_a_producer_that_goes_on_in_the_middle_of_its_transaction_aborts_it_firs
 @pytest.mark.parametrize("timeout_ms", [-1, 0, 900_001])
 def test_a_timeout_has_bounds(timeout_ms: int) -> None:
     coordinator = Coordinator()
-    answers = coordinator.initialize(timeout_ms=timeout_ms)
-    assert answers == [ErrorCode.INVALID_TRANSACTION_TIMEOUT]
+    responses = coordinator.initialize(timeout_ms=timeout_ms)
+    assert responses == [ErrorCode.INVALID_TRANSACTION_TIMEOUT]
     coordinator.initialize(timeout_ms=900_000)
     assert coordinator.commit() == [Producer(100, 0)]
 
@@ -226,9 +226,9 @@ def test_after_the_last_epoch_comes_a_new_producer_id(expected: Producer | None)
     assert coordinator.commit() == [Producer(7, 32766)]
     coordinator.initialize(expected)
     assert coordinator.commit() == [Producer(100, 0)]
-    answers = coordinator.initialize(Producer(7, 32766))
+    responses = coordinator.initialize(Producer(7, 32766))
     # The second request is a retry only if the first one named the same producer.
-    assert (answers or coordinator.commit()) == [
+    assert (responses or coordinator.commit()) == [
         Producer(100, 0) if expected else ErrorCode.PRODUCER_FENCED
     ]
 

@@ -107,7 +107,7 @@ def test_a_member_that_was_fenced_joins_again_with_its_id() -> None:
     story >> Heart("b", epoch=0) << Beaten("b", 2, {"orders": [2, 3]})
 
 
-def test_the_previous_epoch_is_accepted_from_a_member_that_may_have_missed_an_answer() -> None:
+def test_the_previous_epoch_is_accepted_from_a_member_that_may_have_missed_a_response() -> None:
     story = two_share()
     story >> Heart("a", epoch=1) << Beaten("a", 2)
     story >> Heart("a", epoch=1, owned={"orders": [0, 3]})
@@ -191,7 +191,7 @@ def test_a_group_has_a_bound() -> None:
 # --- the log ------------------------------------------------------------------------------
 
 
-def test_no_answer_is_sent_before_its_records_are_committed() -> None:
+def test_no_response_is_sent_before_its_records_are_committed() -> None:
     story = ConsumerStory(replicates=False)
     story >> Replicate()
     story >> Heart("a")
@@ -203,7 +203,7 @@ def test_no_answer_is_sent_before_its_records_are_committed() -> None:
     story >> Heart("a", epoch=1)
     story.end()
     story >> Replicate()
-    assert {answer.name for answer in story.forget_all()} == {"a", "b"}
+    assert {response.name for response in story.forget_all()} == {"a", "b"}
 
 
 def test_a_decision_that_cannot_be_appended_changes_nothing() -> None:

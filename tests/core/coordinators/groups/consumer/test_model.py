@@ -133,8 +133,8 @@ class ConsumerGroupModel(RuleBasedStateMachine):
         keep."""
         owned = [TopicPartition(*part) for part in sorted(self.kept.get(name, ()))]
         metadata = encode_subscription(Subscription(["orders"], owned))
-        answer = self.say(Join(name, protocols=["cooperative-sticky"], metadata=metadata))
-        if isinstance(answer, Joined):
+        response = self.say(Join(name, protocols=["cooperative-sticky"], metadata=metadata))
+        if isinstance(response, Joined):
             if self.story.shard.find_consumer("g") is None:
                 return
             synced = self.say(Sync(name))
@@ -149,8 +149,8 @@ class ConsumerGroupModel(RuleBasedStateMachine):
         if self.story.shard.find_consumer("g") is None:
             self.kept.pop(name, None)
             return
-        answer = self.say(Beat(name))
-        if not isinstance(answer, Ok) and answer.error.name != "REBALANCE_IN_PROGRESS":
+        response = self.say(Beat(name))
+        if not isinstance(response, Ok) and response.error.name != "REBALANCE_IN_PROGRESS":
             self.kept.pop(name, None)
             self.story.ids.pop(name, None)
 
