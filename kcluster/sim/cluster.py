@@ -116,11 +116,15 @@ class SimCluster:
                 id, self.scheduler, SimDisk(), self._turned, self._ended, self.session_timeout_ms
             )
         self.connections = Connections(self)
-        self.compactors = Compactors(self.scheduler, self.random, self.note, self._supervise)
+        self.compactors = Compactors(
+            self.scheduler, self.random, self.note, self.note_fault, self._supervise
+        )
         self.ready: set[tuple[int, int]] = set()
         """(id, incarnation) of each process that has reported to be ready."""
         self.journal: list[str] = []
         """One line for each trace and each operation. `digest` is a hash of it."""
+        self.fault_effects: dict[int, list[str]] = {}
+        """The lines of the journal that say what faults did, by their time in ms."""
         self.steps_max = steps_max
         self.ahead_ms = 0
         """How far the clock of the cluster was moved ahead of the true time."""
@@ -218,7 +222,7 @@ class SimCluster:
         """End a process with SIGKILL. All bytes that it has written survive."""
         process = self.processes[id]
         if process.is_alive:
-            self.note(f"kill {label(id)}")
+            self.note_fault(f"kill {label(id)}")
             self._ended(process, KILLED)
 
     def kill_at(self, id: int, operations: int) -> None:
@@ -231,14 +235,14 @@ class SimCluster:
     def lose_power(self, id: int) -> None:
         """End a process and lose bytes that it had not synced, as in a power failure."""
         process = self.processes[id]
-        self.note(f"lose power {label(id)}")
+        self.note_fault(f"lose power {label(id)}")
         if process.is_alive:
             self._ended(process, KILLED)
         process.disk.lose_power(self.random(f"power {max(id, 0)} {self.scheduler.now_us}"))
         process.restart = "lossy"
 
     def pause(self, id: int) -> None:
-        self.note(f"pause {label(id)}")
+        self.note_fault(f"pause {label(id)}")
         self.processes[id].pause()
         self.announce()
 
@@ -251,7 +255,7 @@ class SimCluster:
         """Set how long an fsync of this process takes. None restores the default."""
         process = self.processes[id]
         if sync_us != process.sync_us:
-            self.note(f"disk of {label(id)}: fsync {sync_us or self.sync_us} us")
+            self.note_fault(f"disk of {label(id)}: fsync {sync_us or self.sync_us} us")
         process.sync_us = sync_us
         if process.world is not None:
             process.world.sync_us = sync_us or self.sync_us
@@ -260,7 +264,7 @@ class SimCluster:
         """Set how far the wall clock of a process is ahead of the true time."""
         process = self.processes[id]
         if skew_ms != process.wall_skew_ms:
-            self.note(f"clock of {label(id)}: {skew_ms} ms")
+            self.note_fault(f"clock of {label(id)}: {skew_ms} ms")
         process.wall_skew_ms = skew_ms
         if process.world is not None:
             process.world.wall_skew_ms = skew_ms
@@ -269,7 +273,7 @@ class SimCluster:
         """Move the clock of the cluster forward, as `kcluster clock advance` does. If the
         controller does not run, the next call also makes up for this one."""
         self.ahead_ms += by_ms
-        self.note(f"clock of the cluster: {self.ahead_ms} ms ahead")
+        self.note_fault(f"clock of the cluster: {self.ahead_ms} ms ahead")
         message = MoveClock(self.ahead_ms, self.ahead_ms)
 
         def tell_brokers() -> None:
@@ -281,17 +285,17 @@ class SimCluster:
             self.scheduler.after(wait_ms * MS, tell_brokers)
 
     def stop(self, id: int, *, controlled: bool = True) -> None:
-        self.note(f"stop {label(id)}")
+        self.note_fault(f"stop {label(id)}")
         self._supervise(id, bus.Stop(controlled))
 
     def freeze(self) -> None:
         """Stop elections, as `kcluster down` does first."""
-        self.note("freeze")
+        self.note_fault("freeze")
         for id in self.processes:
             self._supervise(id, bus.Freeze())
 
     def cut(self, source: int, target: int) -> None:
-        self.note(f"cut {label(source)} -> {label(target)}")
+        self.note_fault(f"cut {label(source)} -> {label(target)}")
         self.network.cuts.add((source, target))
 
     def isolate(self, id: int) -> None:
@@ -303,12 +307,17 @@ class SimCluster:
 
     def heal(self) -> None:
         """End all faults of the network."""
-        self.note("heal")
+        self.note_fault("heal")
         self.network.cuts.clear()
         self.network.weather = Weather()
 
     def note(self, line: str) -> None:
         self.journal.append(f"{self.now_ms:>7} {line}")
+
+    def note_fault(self, line: str) -> None:
+        """Write a line to the journal that says what a fault does."""
+        self.note(line)
+        self.fault_effects.setdefault(self.now_ms, []).append(line)
 
     def digest(self) -> str:
         return hashlib.sha256("\n".join(self.journal).encode()).hexdigest()

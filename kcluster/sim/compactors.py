@@ -39,6 +39,7 @@ class Compactors:
     scheduler: Scheduler
     stream: Callable[[str], Random]
     note: Callable[[str], None]
+    note_fault: Callable[[str], None]
     tell: Callable[[int, bus.Message], None]
     """Sends a message of the supervisor to a broker."""
     operation_us: tuple[int, int] = (20, 400)
@@ -70,7 +71,7 @@ class Compactors:
         """Kill the compactor of a broker, and not the broker."""
         compactor = self.running.get(id)
         if compactor is not None:
-            self.note(f"kill compactor {id}")
+            self.note_fault(f"kill compactor {id}")
             self._end(compactor, KILLED_STATUS)
 
     def _schedule_operation(self, compactor: Compactor) -> None:

@@ -36,7 +36,7 @@ GARBLED_BYTES_MAX: Final = SECTOR_BYTES
 
 def fill(cluster: SimCluster, id: int, random: Random) -> None:
     disk = cluster.processes[id].disk
-    cluster.note(f"full disk {id}")
+    cluster.note_fault(f"full disk {id}")
     disk.capacity_bytes = disk.used_bytes() + random.randint(0, 400)
 
 
@@ -47,7 +47,7 @@ def tear(cluster: SimCluster, id: int, random: Random) -> bool:
     if not logs:
         return False
     path = random.choice(logs)
-    cluster.note(f"torn write {id} {path}")
+    cluster.note_fault(f"torn write {id} {path}")
     disk.short_next[path] = random.choice([0, 10, 70]), errno.EIO
     return True
 
@@ -77,11 +77,11 @@ def corrupt(cluster: SimCluster, id: int, random: Random) -> None:
             data.clear()
     was, file.data = file.data, data
     if _passes_unnoticed(disk, path, is_missing=how == "remove"):
-        cluster.note(f"corrupt {id} {path}: {how} at {at} is what nobody can tell")
+        cluster.note_fault(f"corrupt {id} {path}: {how} at {at} is what nobody can tell")
         file.data = was
         return
     cluster.processes[id].was_damaged = True
-    cluster.note(f"corrupt {id} {path}: {how} at {at}")
+    cluster.note_fault(f"corrupt {id} {path}: {how} at {at}")
     if how == "remove":
         disk.remove(path)
     file.stable = min(file.stable, at)

@@ -188,7 +188,7 @@ class Faults:
             self.cluster.cut(source, target)
 
         def mend() -> None:
-            self.cluster.note(f"mend {len(links)} links")
+            self.cluster.note_fault(f"mend {len(links)} links")
             self.cluster.network.cuts.difference_update(links)
 
         self._later(back_ms, mend)
@@ -261,7 +261,7 @@ class Faults:
 
     def _fail(self, id: int, operation: Operation, back_ms: int) -> None:
         """Make the next operation of a kind fail, whatever its file is."""
-        self.cluster.note(f"failed {operation} {id}")
+        self.cluster.note_fault(f"failed {operation} {id}")
         self.cluster.processes[id].disk.fail_kind[operation] = errno.EIO
         self._repair_later(back_ms, id)
 

@@ -123,7 +123,7 @@ class RoleFaults:
                 yield from self._rounds(random, tp, is_replicated=kind == DEPOSE)
                 self._is_under_way = False
             case "depose" | "alone":
-                self.cluster.note("one is under way")
+                self.cluster.note_fault("one is under way")
             case _:
                 raise AssertionError(f"no method causes the fault {kind!r}")
 
@@ -187,7 +187,7 @@ class RoleFaults:
         late_us: tuple[int, int] | None = None,
     ) -> Loss:  # fmt: skip
         loss = Loss(kinds, source, target, late_us)
-        self.cluster.note(f"{loss}")
+        self.cluster.note_fault(f"{loss}")
         self.cluster.network.losses.append(loss)
         return loss
 
@@ -226,7 +226,7 @@ class RoleFaults:
         if self._elector is None:
             self._elector = SimClient(self.cluster, "elector", History())
         elector = self._elector
-        self.cluster.note("preferred election")
+        self.cluster.note_fault("preferred election")
 
         request = ElectLeadersRequest(election_type=0, topic_partitions=None, timeout_ms=1000)
         elector.call(Call(elector.some_broker(), request, 2, 2000), lambda response: None)

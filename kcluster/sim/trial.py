@@ -15,7 +15,7 @@ import re
 import shlex
 import traceback
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import PurePath
@@ -26,7 +26,6 @@ import msgspec
 from kcluster.check.seen import InvariantViolated
 from kcluster.errors import InvalidInput
 from kcluster.sim.cluster import NotReached, StepLimit
-from kcluster.sim.faults import Fault
 from kcluster.sim.mutants.catalog import ALL_MUTANTS
 from kcluster.sim.mutants.mutant import Mutant
 from kcluster.sim.simulation import Result, Simulation
@@ -80,7 +79,7 @@ class FaultReport(msgspec.Struct, frozen=True):
     """In simulated time."""
     kind: str
     did: list[str]
-    """What the journal says about this millisecond."""
+    """The lines of the journal that say what faults did in this millisecond."""
 
     def __str__(self) -> str:
         return f"{self.at_ms:>7,} ms  fault {self.number}, {self.kind}: {', '.join(self.did)}"
@@ -147,6 +146,12 @@ def run(trial: Trial, tell: Callable[[list[str]], None] = lambda journal: None) 
     if result is not None and not result.is_good:
         failure = _failed_checks(result)
     cluster, done = simulation.cluster, simulation.faults.done
+    reports = [
+        FaultReport(
+            fault.number, fault.at_ms, fault.kind, cluster.fault_effects.get(fault.at_ms, [])
+        )
+        for fault in done
+    ]
     return Outcome(
         trial.seed,
         digest=cluster.digest(),
@@ -156,7 +161,7 @@ def run(trial: Trial, tell: Callable[[list[str]], None] = lambda journal: None) 
         faults=dict(Counter(fault.kind for fault in done)),
         reached=dict(simulation.reached),
         failure=failure,
-        fault_reports=in_words(done, cluster.journal) if failure is not None else [],
+        fault_reports=reports if failure is not None else [],
     )
 
 
@@ -184,20 +189,6 @@ def _raised(error: Exception) -> Failure:
 
 def _cut(message: str) -> str:
     return message if len(message) <= MESSAGE_MAX else message[: MESSAGE_MAX - 3] + "..."
-
-
-# Lines of the journal that are no effects of a fault: traces, actions of clients, and processes
-# that are started or resumed, because an earlier fault ends.
-_NOT_BY_A_FAULT = re.compile(r"\d+ [A-Z]\w*\(|(ended|start|resume|strike) |\S+/\d+ ")
-
-
-def in_words(faults: Sequence[Fault], journal: Iterable[str]) -> list[FaultReport]:
-    did: dict[int, list[str]] = {fault.at_ms: [] for fault in faults}
-    for line in journal:
-        at_ms, _, what = line.lstrip().partition(" ")
-        if int(at_ms) in did and not _NOT_BY_A_FAULT.match(what):
-            did[int(at_ms)].append(what)
-    return [FaultReport(each.number, each.at_ms, each.kind, did[each.at_ms]) for each in faults]
 
 
 # --- numbers of faults -----------------------------------------------------------------------

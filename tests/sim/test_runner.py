@@ -13,7 +13,8 @@ import pytest
 from kcluster.errors import UsageError
 from kcluster.sim.results import Header, ResultsFile, summarize
 from kcluster.sim.runner import WorkerFailed, Workers
-from kcluster.sim.trial import DIED, HUNG, Failure, Outcome, Trial, in_words, run
+from kcluster.sim.simulation import Simulation
+from kcluster.sim.trial import DIED, HUNG, Failure, Outcome, Trial, run
 from tests.support.seeds import quick_first
 
 LIMIT_S = 50.0
@@ -117,21 +118,12 @@ def test_a_worker_ends_when_its_starter_has_ended():
             worker.kill()
 
 
-def test_a_strike_is_described_with_its_effects():
-    class Fault:
-        number, at_ms, kind = 4, 2232, "power"
-
-    journal = [
-        "   2230 group-0/0 stands still",
-        "   2232 0 Elected(topic='orders', partition=0)",
-        "   2232 lose power 0",
-        "   2232 ended 0 incarnation 1: killed",
-        "   2232 group-0/1 generation 3: []",
-        "   2232 lose power 1",
-        "   2540 start 0 incarnation 5 lossy",
-    ]
-    [told] = in_words([Fault], journal)
-    assert (told.number, told.did) == (4, ["lose power 0", "lose power 1"])
+def test_a_fault_is_described_without_what_follows_from_it():
+    cluster = Simulation(1).cluster
+    cluster.start(1)
+    cluster.lose_power(1)
+    assert any(" ended " in line for line in cluster.journal)
+    assert cluster.fault_effects == {0: ["lose power 1"]}
 
 
 # --- results ----------------------------------------------------------------------------------
