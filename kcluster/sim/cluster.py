@@ -115,7 +115,7 @@ class SimCluster:
             self.processes[id] = Process(
                 id, self.scheduler, SimDisk(), self._turned, self._ended, self.session_timeout_ms
             )
-        self.connections = Connections(self)
+        self.connections = SimConnections(self)
         self.compactors = Compactors(
             self.scheduler, self.random, self.note, self.note_fault, self._supervise
         )
@@ -423,7 +423,7 @@ class _Connection:
     """Whether replies that are under way are lost."""
 
 
-class Connections:
+class SimConnections:
     """The client connections to all brokers. They keep the order of requests and replies, and close
     when the broker's process ends."""
 

@@ -21,7 +21,7 @@ import kcluster
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.sim.checks.rare import RARE_STATES
 from kcluster.sim.faults import KINDS
-from kcluster.sim.trial import Failure, Outcome, Trial
+from kcluster.sim.trial import Failure, Trial, TrialOutcome
 
 SCHEMA = 1
 """The version of the file's format, and of what `kcluster sim -o json` prints."""
@@ -65,7 +65,7 @@ def code_digest() -> str:
 class ResultsFile:
     """The outcomes by seed, stored in a file."""
 
-    def __init__(self, path: Path, file: IO[bytes], outcomes: dict[int, Outcome]) -> None:
+    def __init__(self, path: Path, file: IO[bytes], outcomes: dict[int, TrialOutcome]) -> None:
         self.path = path
         self.outcomes = outcomes
         """The outcome of every seed in the file."""
@@ -90,7 +90,7 @@ class ResultsFile:
             raise
         return cls(path, file, outcomes)
 
-    def add(self, outcome: Outcome) -> None:
+    def add(self, outcome: TrialOutcome) -> None:
         self.outcomes[outcome.seed] = outcome
         self._file.write(msgspec.json.encode(outcome) + b"\n")
         self._file.flush()
@@ -105,7 +105,7 @@ class ResultsFile:
         self.close()
 
 
-def _read(path: Path, file: IO[bytes], wanted: Header) -> dict[int, Outcome]:
+def _read(path: Path, file: IO[bytes], wanted: Header) -> dict[int, TrialOutcome]:
     file.seek(0)
     data = file.read()
     whole = data.rfind(b"\n") + 1
@@ -115,7 +115,7 @@ def _read(path: Path, file: IO[bytes], wanted: Header) -> dict[int, Outcome]:
         try:
             stored = msgspec.json.decode(lines[0], type=Header)
             for line in lines[1:]:
-                outcome = msgspec.json.decode(line, type=Outcome)
+                outcome = msgspec.json.decode(line, type=TrialOutcome)
                 outcomes[outcome.seed] = outcome
         except msgspec.DecodeError as error:
             raise InvalidInput(f"{path} holds no results", str(error), "another file") from error
@@ -184,7 +184,7 @@ class Summary(msgspec.Struct, frozen=True):
 def summarize(
     trial: Trial,
     seeds: range,
-    outcomes: Iterable[Outcome],
+    outcomes: Iterable[TrialOutcome],
     seeds_now: int,
     took_s: float,
 ) -> Summary:

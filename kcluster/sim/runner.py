@@ -24,7 +24,7 @@ import msgspec
 
 from kcluster.basics import interpreter
 from kcluster.errors import KclusterError
-from kcluster.sim.trial import DIED, HUNG, MESSAGE_MAX, Failure, Outcome, Trial
+from kcluster.sim.trial import DIED, HUNG, MESSAGE_MAX, Failure, Trial, TrialOutcome
 from kcluster.sim.worker import READY
 
 SELF_LIMIT = 2
@@ -58,7 +58,7 @@ class Workers:
             worker.kill()
         self._workers.clear()
 
-    def run(self, trials: Iterable[Trial]) -> Iterator[tuple[Trial, Outcome]]:
+    def run(self, trials: Iterable[Trial]) -> Iterator[tuple[Trial, TrialOutcome]]:
         """Yield each trial with its outcome, in the order in which they end. `jobs` trials run at a
         time. A new call kills the workers that are still busy with an earlier one."""
         for worker in [worker for worker in self._workers if worker.trial is not None]:
@@ -134,7 +134,7 @@ class _Worker:
         with contextlib.suppress(BrokenPipeError):  # `read` notices that the worker has ended.
             self._process.stdin.write(msgspec.json.encode(trial) + b"\n")
 
-    def read(self) -> Outcome | None:
+    def read(self) -> TrialOutcome | None:
         """Read the worker's output. Returns the outcome of its trial once it is complete."""
         data = os.read(self.fd, READ_BYTES)
         self.is_over = not data
@@ -150,9 +150,9 @@ class _Worker:
             if self.trial is not None:
                 self._send(self.trial)
             return None
-        return msgspec.json.decode(line, type=Outcome)
+        return msgspec.json.decode(line, type=TrialOutcome)
 
-    def outcome_of_exit(self) -> Outcome | None:
+    def outcome_of_exit(self) -> TrialOutcome | None:
         """The outcome of the trial of a worker that has ended by itself; None without a trial."""
         trial = self.trial
         code = self._process.wait()
@@ -163,9 +163,11 @@ class _Worker:
             raise WorkerFailed(f"a worker {how} while it started\n{said}".rstrip())
         if trial is None:
             return None
-        return Outcome(trial.seed, failure=Failure([DIED], f"its worker {how}\n{said}".rstrip()))
+        return TrialOutcome(
+            trial.seed, failure=Failure([DIED], f"its worker {how}\n{said}".rstrip())
+        )
 
-    def interrupted(self, limit_s: float) -> Outcome:
+    def interrupted(self, limit_s: float) -> TrialOutcome:
         """Kill a worker whose trial takes too long, and return the failed outcome."""
         assert self.trial is not None
         if not self.is_ready:
@@ -177,7 +179,7 @@ class _Worker:
         said = self._error_output()
         self.kill()
         message = f"not done within {limit_s:g} s; traceback of the worker:\n{said}".rstrip()
-        return Outcome(self.trial.seed, failure=Failure([HUNG], message))
+        return TrialOutcome(self.trial.seed, failure=Failure([HUNG], message))
 
     def kill(self) -> None:
         self._process.kill()

@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from kcluster.errors import UsageError
-from kcluster.sim.trial import Failure, Numbers, Outcome, Trial
+from kcluster.sim.trial import Failure, Numbers, Trial, TrialOutcome
 
 FAULT_GRAIN_MS = 50
 """The precision of the length of the fault phase."""
@@ -44,11 +44,11 @@ class Attempt:
 class Shrunk:
     """The result of the search."""
 
-    first: Outcome
+    first: TrialOutcome
     """The outcome of the original trial."""
     trial: Trial
     """The shortest trial that fails in the same way."""
-    outcome: Outcome
+    outcome: TrialOutcome
     """The outcome of `trial`."""
     runs: int
     is_done: bool
@@ -59,7 +59,7 @@ class Shrunk:
 
 def shrink(
     trial: Trial,
-    run: Callable[[Trial], Outcome],
+    run: Callable[[Trial], TrialOutcome],
     *,
     runs_max: int,
     tell: Callable[[Attempt], None] = lambda attempt: None,
@@ -83,7 +83,7 @@ def shrink(
 @dataclass
 class _Shrinking:
     trial: Trial
-    run: Callable[[Trial], Outcome]
+    run: Callable[[Trial], TrialOutcome]
     runs_max: int
     tell: Callable[[Attempt], None]
     target: Failure
@@ -95,7 +95,7 @@ class _Shrinking:
     """For each run, by (fault phase, kept faults): the faults until the failure. None when the run
     did not fail in the same way."""
 
-    def result(self, first: Outcome) -> Shrunk:
+    def result(self, first: TrialOutcome) -> Shrunk:
         is_done = False
         while self.fault_ms > FAULT_GRAIN_MS and self._fails(self.fault_ms // 2, self.kept):
             pass

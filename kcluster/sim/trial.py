@@ -1,8 +1,8 @@
 """Runs one seed, and describes the result.
 
-    Trial      what to run: seed, length of the fault phase, skipped faults, mutant
-    run()      runs it in this process, and catches all errors of the simulation
-    Outcome    what happened, with a `failure` when a check has failed
+    Trial         what to run: seed, length of the fault phase, skipped faults, mutant
+    run()         runs it in this process, and catches all errors of the simulation
+    TrialOutcome  what happened, with a `failure` when a check has failed
 
 Workers exchange both as lines of JSON. The file of a run that can be resumed has the same lines.
 """
@@ -97,7 +97,7 @@ class Failure(msgspec.Struct, frozen=True):
         return not set(self.kinds).isdisjoint(other.kinds)
 
 
-class Outcome(msgspec.Struct, frozen=True):
+class TrialOutcome(msgspec.Struct, frozen=True):
     """The result of a trial."""
 
     seed: int
@@ -116,7 +116,7 @@ class Outcome(msgspec.Struct, frozen=True):
     """After a failure, the faults that were carried out before it."""
 
 
-def run(trial: Trial, tell: Callable[[list[str]], None] = lambda journal: None) -> Outcome:
+def run(trial: Trial, tell: Callable[[list[str]], None] = lambda journal: None) -> TrialOutcome:
     """Run a trial in this process. `tell` gets the journal at the end, also after a failure. Raises
     UsageError when the trial has invalid values."""
     mutant = find_mutant(trial.mutant) if trial.mutant else None
@@ -142,7 +142,7 @@ def run(trial: Trial, tell: Callable[[list[str]], None] = lambda journal: None) 
     finally:
         tell(simulation.cluster.journal if simulation is not None else [])
     if simulation is None:
-        return Outcome(trial.seed, failure=failure)
+        return TrialOutcome(trial.seed, failure=failure)
     if result is not None and not result.is_good:
         failure = _failed_checks(result)
     cluster, done = simulation.cluster, simulation.faults.done
@@ -152,7 +152,7 @@ def run(trial: Trial, tell: Callable[[list[str]], None] = lambda journal: None) 
         )
         for fault in done
     ]
-    return Outcome(
+    return TrialOutcome(
         trial.seed,
         digest=cluster.digest(),
         steps=cluster.scheduler.steps,

@@ -48,7 +48,7 @@ class Killed(BaseException):
     machine catches it."""
 
 
-class Connections(Protocol):
+class ReplySink(Protocol):
     """The connections of clients to the process."""
 
     def reply(self, connection: int, frame: bytes) -> None:
@@ -71,7 +71,7 @@ class SimWorld:
     scheduler: Scheduler
     disk: SimDisk
     network: Network
-    connections: Connections
+    connections: ReplySink
     random: Random
     post: Callable[[Event], None]
     tell: Callable[[Any], None]

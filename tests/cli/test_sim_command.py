@@ -18,7 +18,7 @@ import pytest
 
 from kcluster.cli import main
 from kcluster.sim.mutants.catalog import ALL_MUTANTS
-from kcluster.sim.trial import Outcome, Trial, run
+from kcluster.sim.trial import Trial, TrialOutcome, run
 
 SHORT = ["--fault-ms", "500"]
 
@@ -71,7 +71,7 @@ def test_a_seed_in_json_has_a_schema(capsys: pytest.CaptureFixture[str]) -> None
 # --- mutants ----------------------------------------------------------------------------------
 
 
-def caught() -> tuple[Trial, Outcome]:
+def caught() -> tuple[Trial, TrialOutcome]:
     """A trial of a mutant that fails after more than 3 faults, and its outcome."""
     for name in ALL_MUTANTS:
         for seed in range(2, 5):

@@ -14,7 +14,7 @@ from kcluster.errors import UsageError
 from kcluster.sim.results import Header, ResultsFile, summarize
 from kcluster.sim.runner import WorkerFailed, Workers
 from kcluster.sim.simulation import Simulation
-from kcluster.sim.trial import DIED, HUNG, Failure, Outcome, Trial, run
+from kcluster.sim.trial import DIED, HUNG, Failure, Trial, TrialOutcome, run
 from tests.support.seeds import quick_first
 
 LIMIT_S = 50.0
@@ -133,15 +133,15 @@ HEADER = Header("code", 12_000, "")
 
 def test_results_are_read_again_without_an_incomplete_last_line(tmp_path: Path):
     path = tmp_path / "seeds"
-    bad = Outcome(2, digest="b", failure=Failure(["INV-3"], "it differs"))
+    bad = TrialOutcome(2, digest="b", failure=Failure(["INV-3"], "it differs"))
     with ResultsFile.open(path, HEADER) as results:
-        results.add(Outcome(1, digest="a", steps=10))
+        results.add(TrialOutcome(1, digest="a", steps=10))
         results.add(bad)
     with path.open("ab") as file:
-        file.write(msgspec.json.encode(Outcome(3, digest="c"))[:-5])
+        file.write(msgspec.json.encode(TrialOutcome(3, digest="c"))[:-5])
     with ResultsFile.open(path, HEADER) as results:
-        assert results.outcomes == {1: Outcome(1, digest="a", steps=10), 2: bad}
-        results.add(Outcome(3, digest="again"))
+        assert results.outcomes == {1: TrialOutcome(1, digest="a", steps=10), 2: bad}
+        results.add(TrialOutcome(3, digest="again"))
     with ResultsFile.open(path, HEADER) as results:
         assert [out.digest for out in results.outcomes.values()] == ["a", "b", "again"]
 
@@ -180,7 +180,7 @@ def test_two_runs_do_not_share_a_file(tmp_path: Path):
 
 def test_a_summary_counts_the_wanted_seeds_and_has_faults_that_never_happened():
     outcomes = [
-        Outcome(
+        TrialOutcome(
             2,
             digest="b",
             steps=20,
@@ -188,10 +188,10 @@ def test_a_summary_counts_the_wanted_seeds_and_has_faults_that_never_happened():
             faults={"kill": 2},
             failure=Failure(["duplicate"], "twice"),
         ),
-        Outcome(
+        TrialOutcome(
             1, digest="a", steps=10, simulated_ms=100, faults={"kill": 1}, reached={"Truncated": 3}
         ),
-        Outcome(9, digest="c", steps=90, simulated_ms=900, faults={"kill": 9}),
+        TrialOutcome(9, digest="c", steps=90, simulated_ms=900, faults={"kill": 9}),
     ]
     summary = summarize(Trial(0, mutant="a mutant"), range(1, 4), outcomes, 1, 2.0)
     assert (summary.seeds, summary.seeds_wanted, summary.seeds_now) == (2, 3, 1)

@@ -6,17 +6,17 @@ import pytest
 
 from kcluster.errors import UsageError
 from kcluster.sim.shrink import Attempt, Shrunk, shrink
-from kcluster.sim.trial import Failure, FaultReport, Numbers, Outcome, Trial
+from kcluster.sim.trial import Failure, FaultReport, Numbers, Trial, TrialOutcome
 
 EVERY_MS = 100
 """The time between two faults of the simulations here."""
 
 
-def made_up(cause: Callable[[set[int]], str]) -> Callable[[Trial], Outcome]:
+def made_up(cause: Callable[[set[int]], str]) -> Callable[[Trial], TrialOutcome]:
     """A minimal simulation with a fault every 100 ms. `cause` gets the faults so far, and returns
     the kind of the failure that they cause, or an empty string."""
 
-    def run(trial: Trial) -> Outcome:
+    def run(trial: Trial) -> TrialOutcome:
         skipped = Numbers.parse(trial.without)
         done: list[int] = []
         kind = ""
@@ -27,7 +27,7 @@ def made_up(cause: Callable[[set[int]], str]) -> Callable[[Trial], Outcome]:
                     break
         failure = Failure([kind], f"by {done}") if kind else None
         faults = [FaultReport(n, n * EVERY_MS, "kill", []) for n in done]
-        return Outcome(trial.seed, digest=str(done), failure=failure, fault_reports=faults)
+        return TrialOutcome(trial.seed, digest=str(done), failure=failure, fault_reports=faults)
 
     return run
 
@@ -47,10 +47,12 @@ def test_only_the_strikes_that_the_failure_needs_are_left(needed: set[int]) -> N
 
 
 def test_a_failure_without_any_strike_keeps_none() -> None:
-    def run(trial: Trial) -> Outcome:
+    def run(trial: Trial) -> TrialOutcome:
         outcome = made_up(lambda done: "")(trial)
         failure = Failure(["NotReached"], "never")
-        return Outcome(7, digest="always", failure=failure, fault_reports=outcome.fault_reports)
+        return TrialOutcome(
+            7, digest="always", failure=failure, fault_reports=outcome.fault_reports
+        )
 
     shrunk = shrink(Trial(7), run, runs_max=100)
     assert shrunk.outcome.fault_reports == []
@@ -81,7 +83,7 @@ def test_the_number_of_runs_is_limited_and_the_shortest_trial_so_far_is_returned
     runs = 0
     simulation = made_up(lambda done: "lost-write" if done >= {3, 40, 77} else "")
 
-    def run(trial: Trial) -> Outcome:
+    def run(trial: Trial) -> TrialOutcome:
         nonlocal runs
         runs += 1
         return simulation(trial)
@@ -110,10 +112,10 @@ def test_a_failure_that_does_not_repeat_is_reported_as_such() -> None:
     simulation = made_up(lambda done: "lost-write" if 3 in done else "")
     runs = 0
 
-    def run(trial: Trial) -> Outcome:
+    def run(trial: Trial) -> TrialOutcome:
         nonlocal runs
         runs += 1
-        return simulation(trial) if runs <= 10 else Outcome(7, digest="fine")
+        return simulation(trial) if runs <= 10 else TrialOutcome(7, digest="fine")
 
     shrunk = shrink(Trial(7), run, runs_max=10)
     assert not shrunk.is_repeatable
@@ -125,7 +127,7 @@ def test_a_seed_that_does_not_fail_cannot_be_shrunk() -> None:
 
 
 def test_a_worker_that_died_cannot_be_shrunk() -> None:
-    died = Outcome(7, failure=Failure(["died"], "SIGKILL"))
+    died = TrialOutcome(7, failure=Failure(["died"], "SIGKILL"))
     with pytest.raises(UsageError, match="cannot be shrunk"):
         shrink(Trial(7), lambda trial: died, runs_max=5)
 

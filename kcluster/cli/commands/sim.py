@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from kcluster.sim.results import Failed, Summary
     from kcluster.sim.shrink import Attempt, Shrunk
-    from kcluster.sim.trial import Outcome, Trial
+    from kcluster.sim.trial import Trial, TrialOutcome
 
 app = typer.Typer()
 
@@ -205,7 +205,7 @@ def _print_lines(lines: list[str]) -> None:
         output.document("\n".join(lines))
 
 
-def _as_json(trial: Trial, outcome: Outcome) -> dict[str, Any]:
+def _as_json(trial: Trial, outcome: TrialOutcome) -> dict[str, Any]:
     import msgspec
 
     from kcluster.sim.results import SCHEMA
@@ -221,7 +221,7 @@ def _as_json(trial: Trial, outcome: Outcome) -> dict[str, Any]:
     }
 
 
-def _print_outcome(trial: Trial, outcome: Outcome) -> None:
+def _print_outcome(trial: Trial, outcome: TrialOutcome) -> None:
     what = "passed" if outcome.failure is None else f"failed: {_kinds(outcome.failure.kinds)}"
     output.data(
         f"seed {outcome.seed}: {what}; {outcome.simulated_ms:,} ms simulated in"
@@ -269,7 +269,7 @@ def _shrink(trial: Trial, runs_max: int, limit_s: float, *, is_json: bool) -> in
     try:
         with Workers(1, limit_s) as workers:
 
-            def attempt(each: Trial) -> Outcome:
+            def attempt(each: Trial) -> TrialOutcome:
                 [(_, outcome)] = workers.run([each])
                 return outcome
 
