@@ -14,6 +14,8 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Final
 
+import msgspec
+
 from kcluster.check.deletions import NEVER, Deletions
 from kcluster.check.partition import PartitionTruth
 from kcluster.check.seen import require
@@ -72,27 +74,24 @@ class Life:
         return "SHR-2" if offset in self.accepted else "SHR-5"
 
 
-class ShareState:
+class ShareState(msgspec.Struct, eq=False):
     """What is known about one share-partition."""
 
-    def __init__(
-        self, key: ShareKey, terms: Terms, log: PartitionTruth, deletions: Deletions
-    ) -> None:
-        self.key = key
-        self.terms = terms
-        self.log = log
-        self._deletions = deletions
-        self.lives: list[Life] = []
-        self.decided = 0
-        """The moment of the last initialization or deletion. Leaders lose their locks with it."""
-        self._decision: Decision = (-1, -1)
-        self.resets: set[int] = set()
-        """The start offsets that an administrator has asked for."""
-        self.may_be_deleted = False
-        self.topic_size = 0
-        """How many partitions the topic had when the first state was committed."""
-        self.is_added = False
-        """Whether the partition was added to a topic that the group was reading."""
+    key: ShareKey
+    terms: Terms
+    log: PartitionTruth
+    _deletions: Deletions
+    lives: list[Life] = []
+    decided: int = 0
+    """The moment of the last initialization or deletion. Leaders lose their locks with it."""
+    _decision: Decision = (-1, -1)
+    resets: set[int] = set()
+    """The start offsets that an administrator has asked for."""
+    may_be_deleted: bool = False
+    topic_size: int = 0
+    """How many partitions the topic had when the first state was committed."""
+    is_added: bool = False
+    """Whether the partition was added to a topic that the group was reading."""
 
     def require(self, claim: bool, rule: str, detail: str) -> None:
         require(claim, rule, RULES[rule], lambda: f"{self.key.group}, {self.log.tp}: {detail}")

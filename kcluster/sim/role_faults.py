@@ -16,6 +16,8 @@ from collections.abc import Callable, Generator, Sequence
 from random import Random
 from typing import Final
 
+import msgspec
+
 from kcluster.basics.model import (
     COORDINATOR,
     OFFSETS_TOPIC,
@@ -81,19 +83,16 @@ def _until(condition: Callable[[], bool], within_ms: int) -> Wait:
         yield POLL_MS
 
 
-class RoleFaults:
+class RoleFaults(msgspec.Struct, eq=False):
     """Carries out the faults of this file."""
 
-    def __init__(
-        self, cluster: SimCluster, later: Callable[[int, Callable[[], None]], None]
-    ) -> None:
-        """`later(ms, action)` calls the action after `ms`, unless the faults have ended."""
-        self.cluster = cluster
-        self._later = later
-        self._elector: SimClient | None = None
-        self._is_under_way = False
-        """Whether leaders are being replaced. Only one such sequence runs at a time, because
-        several would disturb each other."""
+    cluster: SimCluster
+    _later: Callable[[int, Callable[[], None]], None]
+    """`_later(ms, action)` calls the action after `ms`, unless the faults have ended."""
+    _elector: SimClient | None = None
+    _is_under_way: bool = False
+    """Whether leaders are being replaced. Only one such sequence runs at a time, because
+    several would disturb each other."""
 
     def inject(self, kind: str, random: Random, id: int, back_ms: int) -> None:
         match kind:

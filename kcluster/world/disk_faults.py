@@ -6,17 +6,16 @@ import errno as errnos
 import time
 from collections.abc import Callable, Sequence
 
+import msgspec
+
 from kcluster.core.turn import Append, DiskOperation, Rename, Replace, Sync
 from kcluster.wire.bus.faults import DiskFault
 
 
-class DiskFaults:
-    def __init__(
-        self, faults: Sequence[DiskFault], perform: Callable[[DiskOperation], int]
-    ) -> None:
-        """`perform` carries out an operation without these faults."""
-        self._faults = faults
-        self._perform = perform
+class DiskFaults(msgspec.Struct, eq=False):
+    _faults: Sequence[DiskFault]
+    _perform: Callable[[DiskOperation], int]
+    """Carries out an operation without these faults."""
 
     @property
     def is_full(self) -> bool:

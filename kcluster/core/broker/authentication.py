@@ -19,6 +19,8 @@ from enum import Enum, auto
 from random import Random
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from kcluster.basics.limits import LIMITS
 from kcluster.core.broker.connections import NO_BODY, Call
 from kcluster.core.metadata.credentials import ScramMechanism
@@ -80,33 +82,23 @@ class Stage(Enum):
     """The connection is about to be closed. Nothing is served."""
 
 
-class Authenticator:
+class Authenticator(msgspec.Struct, eq=False):
     """The authentications of all connections of a broker share this state."""
 
-    def __init__(
-        self,
-        state: BrokerState,
-        connections: Connections,
-        deadlines: Deadlines,
-        random: Random,
-        work: Callable[[CheckEnded], None],
-        serve: Callable[[Connection, memoryview, Turn], None],
-        token_keys: Callable[[], Sequence[Key]],
-        salt_secret: str,
-    ) -> None:
-        """`random` must be one that nobody can predict. `work` has a check run in a thread, and
-        then posts it as an event. `serve` serves a request. `token_keys` returns the keys that
-        sign tokens. Salts for unknown users are derived from `salt_secret`, which all brokers share
-        and no client knows."""
-        self.state = state
-        self.connections = connections
-        self.deadlines = deadlines
-        self.random = random
-        self.work = work
-        self.serve = serve
-        self.token_keys = token_keys
-        self._salt_secret = salt_secret
-        self.refusals = Refusals()
+    state: BrokerState
+    connections: Connections
+    deadlines: Deadlines
+    random: Random
+    """Nobody must be able to predict its numbers."""
+    work: Callable[[CheckEnded], None]
+    """Has a check run in a thread, and then posts it as an event."""
+    serve: Callable[[Connection, memoryview, Turn], None]
+    """Serves a request."""
+    token_keys: Callable[[], Sequence[Key]]
+    """Returns the keys that sign tokens."""
+    _salt_secret: str
+    """Salts for unknown users are derived from it. All brokers share it, and no client knows it."""
+    refusals: Refusals = msgspec.field(default_factory=Refusals)
 
     def begin(self, connection: Connection) -> Authentication:
         return Authentication(self, connection)
@@ -153,19 +145,14 @@ class BareToken:
         self._connections.responded(turn, self)
 
 
-class CheckEnded(Timer):
+class CheckEnded(msgspec.Struct, Timer, eq=False):
     """A password that is checked in a thread, and then an event."""
 
-    __slots__ = ("_authentication", "_check", "refuse", "reply", "result")
-
-    def __init__(
-        self, authentication: Authentication, check: Check, reply: Reply, refuse: Refuse
-    ) -> None:
-        self._authentication = authentication
-        self._check = check
-        self.reply = reply
-        self.refuse = refuse
-        self.result: Accepted | Rejected | None = None
+    _authentication: Authentication
+    _check: Check
+    reply: Reply
+    refuse: Refuse
+    result: Accepted | Rejected | None = None
 
     def run(self) -> None:
         self.result = self._check.run()
@@ -174,29 +161,23 @@ class CheckEnded(Timer):
         self._authentication.checked(self, turn)
 
 
-class Authentication:
+class Authentication(msgspec.Struct, eq=False):
     """The authentication of one connection. It is a `Gate`."""
 
-    __slots__ = (
-        "_begun_ms", "_ends_ms", "_exchange", "_held", "_mechanism", "_stage", "_versions",
-        "connection", "shared",
-    )  # fmt: skip
-
-    def __init__(self, shared: Authenticator, connection: Connection) -> None:
-        self.shared = shared
-        self.connection = connection
-        self._stage = Stage.BEGINNING
-        self._versions = 0
-        """How many ApiVersions requests have arrived."""
-        self._exchange: Exchange | None = None
-        self._held: list[memoryview] = []
-        """Requests that have arrived during a check. The TCP server limits their number."""
-        self._mechanism = ""
-        """With which the client has authenticated, or tries to."""
-        self._begun_ms: int | None = None
-        """When the client has last begun to authenticate again."""
-        self._ends_ms: int | None = None
-        """The end of the session. None before the client has authenticated."""
+    shared: Authenticator
+    connection: Connection
+    _stage: Stage = Stage.BEGINNING
+    _versions: int = 0
+    """How many ApiVersions requests have arrived."""
+    _exchange: Exchange | None = None
+    _held: list[memoryview] = []
+    """Requests that have arrived during a check. The TCP server limits their number."""
+    _mechanism: str = ""
+    """With which the client has authenticated, or tries to."""
+    _begun_ms: int | None = None
+    """When the client has last begun to authenticate again."""
+    _ends_ms: int | None = None
+    """The end of the session. None before the client has authenticated."""
 
     # --- requests ---------------------------------------------------------------------------
 

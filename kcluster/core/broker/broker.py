@@ -175,7 +175,7 @@ class BrokerCore:
         )  # fmt: skip
         self.shutdown = Shutdown(state, self.checkpoints, self.roles, self.channel)
         self.metadata = MetadataUpdates(
-            self.context, self.replica_set, self.roles, self.outgoing, self.channel,
+            state, self.context, self.replica_set, self.roles, self.outgoing, self.channel,
             self.upkeep.compactions,
         )  # fmt: skip
 

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
+import msgspec
+
 from kcluster.core.broker import throttling
 from kcluster.core.metadata import records
 from kcluster.core.metadata.image import (
@@ -26,28 +28,20 @@ if TYPE_CHECKING:
     from kcluster.core.broker.controller_channel import ControllerChannel
     from kcluster.core.broker.replicas import Replicas
     from kcluster.core.broker.roles import Roles
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.replication.streams import OutgoingStreams
     from kcluster.core.turn import Received, Turn
     from kcluster.wire.bus import servers as bus
 
 
-class MetadataUpdates:
-    def __init__(
-        self,
-        context: BrokerContext,
-        replica_set: Replicas,
-        roles: Roles,
-        outgoing: OutgoingStreams,
-        channel: ControllerChannel,
-        compactions: Compactions,
-    ) -> None:
-        self._state = context.state
-        self._context = context
-        self._replica_set = replica_set
-        self._roles = roles
-        self._outgoing = outgoing
-        self._channel = channel
-        self._compactions = compactions
+class MetadataUpdates(msgspec.Struct, eq=False):
+    _state: BrokerState
+    _context: BrokerContext
+    _replica_set: Replicas
+    _roles: Roles
+    _outgoing: OutgoingStreams
+    _channel: ControllerChannel
+    _compactions: Compactions
 
     def registered(self, message: bus.Registered, received: Received, turn: Turn) -> bool:
         """The controller has registered this broker. Returns False when the message is outdated."""

@@ -19,9 +19,12 @@ replica was moved while this broker was down (KIP-455).
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from itertools import count, islice
 from random import Random
 from typing import Final
+
+import msgspec
 
 from kcluster.basics.model import TopicPartition
 from kcluster.config import LogConfig
@@ -49,34 +52,27 @@ NOTICES: Final = 1000
 """How many notices are kept for status requests. The broker's log file has all of them."""
 
 
-class Replicas:
+class Replicas(msgspec.Struct, eq=False):
     """Opens, creates and removes the replicas in `BrokerState.replicas`."""
 
-    def __init__(
-        self,
-        state: BrokerState,
-        random: Random,
-        checkpoints: Checkpoints,
-    ) -> None:
-        self._state = state
-        self._files = state.files
-        self._random = random
-        self._checkpoints = checkpoints
-        self._by_directory: dict[str, Replica] = {}
-        self.damaged: set[TopicPartition] = set()
-        """Logs that were found damaged at this start, and may lack committed records (INV-11)."""
-        self.notices: list[str] = []
-        """A message for each problem that was found on disk since the start."""
-        self._sync_tokens = count(1)
-        """Shared by all logs, because the sync of a deleted log may end when a new log has the same
-        path."""
-        self._leaving: dict[str, str] = {}
-        """Directories of removed replicas, each with the cause for setting it aside, or "" when it
-        is to be deleted."""
-        self._discarded: list[str] = []
-        """Renamed directories that are still to be deleted."""
-        self.moved: set[str] = set()
-        """Directories that this turn renames. Until it is carried out, they still exist on disk."""
+    _state: BrokerState
+    _random: Random
+    _checkpoints: Checkpoints
+    _by_directory: dict[str, Replica] = {}
+    damaged: set[TopicPartition] = set()
+    """Logs that were found damaged at this start, and may lack committed records (INV-11)."""
+    notices: list[str] = []
+    """A message for each problem that was found on disk since the start."""
+    _sync_tokens: Iterator[int] = msgspec.field(default_factory=lambda: count(1))
+    """Shared by all logs, because the sync of a deleted log may end when a new log has the same
+    path."""
+    _leaving: dict[str, str] = {}
+    """Directories of removed replicas, each with the cause for setting it aside, or "" when it
+    is to be deleted."""
+    _discarded: list[str] = []
+    """Renamed directories that are still to be deleted."""
+    moved: set[str] = set()
+    """Directories that this turn renames. Until it is carried out, they still exist on disk."""
 
     def of_path(self, path: str) -> Replica | None:
         """The replica that this file or directory belongs to."""
@@ -88,7 +84,7 @@ class Replicas:
         """Open all logs on disk. The registration then reports where each of them ends."""
         for problem in self._checkpoints.problems:
             self.note(turn, problem, traces.WarningKind.FILE_IGNORED)
-        for name in self._files.list(""):
+        for name in self._state.files.list(""):
             if name.endswith("-delete"):
                 turn.disk.append(Delete(name, is_unhurried=True))
                 continue
@@ -101,7 +97,7 @@ class Replicas:
                 self._set_aside(turn, name, "its topic id cannot be read")
                 continue
             self._recover_one(turn, restart, name, tp, topic_id)
-        if self._files.size(GAPS_FILE) >= 0:
+        if self._state.files.size(GAPS_FILE) >= 0:
             for replica in self._state.replicas.values():
                 replica.log.producers.accept_gaps()
 
@@ -118,7 +114,7 @@ class Replicas:
 
         log = new_log()
         offline = ""
-        cause = damage.cause_of(self._files, directory)
+        cause = damage.cause_of(self._state.files, directory)
         if cause is None:
             try:
                 self._checkpoints.restore(turn, log, restart)
@@ -176,7 +172,7 @@ class Replicas:
         return PartitionLog(
             tp,
             directory,
-            self._files,
+            self._state.files,
             self.log_config(tp.topic),
             lower_recovery_point=self._checkpoints.lower_recovery_point,
             note_log_start=self._checkpoints.note_log_start,
@@ -185,7 +181,7 @@ class Replicas:
 
     def _read_topic_id(self, directory: str) -> bytes | None:
         try:
-            return parse_metadata(self._files.read(f"{directory}/{FILE_NAME}", 0, 4096))
+            return parse_metadata(self._state.files.read(f"{directory}/{FILE_NAME}", 0, 4096))
         except CorruptLogError:
             return None
 
@@ -243,7 +239,7 @@ class Replicas:
         directory = str(tp)
         if directory in self._leaving:
             self._discard(turn, directory)
-        if directory not in self.moved and self._files.list(directory):
+        if directory not in self.moved and self._state.files.list(directory):
             self._vacate(turn, self._name_on_disk(directory))
             self.moved.add(directory)
         return directory not in self.moved
@@ -251,7 +247,7 @@ class Replicas:
     def _name_on_disk(self, directory: str) -> str:
         """The name of an existing directory as the disk lists it. It differs from `directory` when
         the file system ignores case."""
-        names = self._files.list("")
+        names = self._state.files.list("")
         if directory in names:
             return directory
         return next((name for name in names if name.lower() == directory.lower()), directory)

@@ -19,6 +19,8 @@ from collections.abc import Callable, Mapping
 from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
+import msgspec
+
 from kcluster.basics.model import SUPERVISOR
 from kcluster.core.broker import leadership
 from kcluster.core.broker.addresses import endpoints
@@ -93,30 +95,21 @@ class FaultyResponse:
         return response
 
 
-class RequestFaults:
-    def __init__(
-        self,
-        state: BrokerState,
-        peers: Peers,
-        deadlines: Deadlines,
-        random: Random,
-        first_batches: RefusedFirstBatches,
-        postpone: Callable[[Call, memoryview], Callable[[Turn], None]],
-    ) -> None:
-        """`postpone` holds back a request, and all later ones of its connection, until the function
-        that it returns is called."""
-        self._state = state
-        self._peers = peers
-        self._deadlines = deadlines
-        self._random = random
-        self._first_batches = first_batches
-        self._postpone = postpone
-        self._faults: Mapping[int, RequestFault] = {}
-        self._seen: dict[int, int] = {}
-        """How many requests have matched each fault."""
-        self._struck: dict[int, int] = {}
-        """How many of them have failed."""
-        self.late: dict[Late, None] = {}
+class RequestFaults(msgspec.Struct, eq=False):
+    _state: BrokerState
+    _peers: Peers
+    _deadlines: Deadlines
+    _random: Random
+    _first_batches: RefusedFirstBatches
+    _postpone: Callable[[Call, memoryview], Callable[[Turn], None]]
+    """Holds back a request, and all later ones of its connection, until the function that it
+    returns is called."""
+    _faults: Mapping[int, RequestFault] = {}
+    _seen: dict[int, int] = {}
+    """How many requests have matched each fault."""
+    _struck: dict[int, int] = {}
+    """How many of them have failed."""
+    late: dict[Late, None] = {}
 
     def set(self, faults: Mapping[int, RequestFault], turn: Turn) -> None:
         """Replace the faults. What the ended ones hold back goes on."""

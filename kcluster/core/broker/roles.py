@@ -69,42 +69,31 @@ class ApplyDue(Timer, msgspec.Struct):
     """Apply the next part of a metadata change."""
 
 
-class Roles:
-    def __init__(
-        self,
-        state: BrokerState,
-        pending_work: PendingWork,
-        peers: Peers,
-        replica_set: Replicas,
-        outgoing: OutgoingStreams,
-        incoming: IncomingStreams,
-        channel: ControllerChannel,
-        role_changed: Callable[[Replica, Turn], None],
-    ) -> None:
-        """`role_changed` is called when this broker begins or ceases to lead a partition."""
-        self._state = state
-        self._pending_work = pending_work
-        self._peers = peers
-        self._replica_set = replica_set
-        self._outgoing = outgoing
-        self._incoming = incoming
-        self._channel = channel
-        self._role_changed = role_changed
-        self._deferred: list[tuple[TopicPartition, bytes]] = []
-        """Replicas to create as soon as an old directory of the same name is renamed."""
-        self._early: dict[PartitionKey, dict[int, EarlyOpen]] = {}
-        """By partition and follower."""
-        self._changed: dict[PartitionKey, None] = {}
-        """Partitions whose newest state is not applied yet, in the order in which they will be."""
-        self._is_armed = False
-        """An `ApplyDue` timer is running."""
-        self._room = PARTITIONS_PER_TURN
-        """How many more partitions may be applied in this turn, which may bring several metadata
-        changes."""
-        self.has_applied = False
-        """Whether this turn has applied partitions, so that `create_deferred` has to be called."""
-        self.proposing: dict[Replica, None] = {}
-        """Replicas with a proposed ISR change that the controller has not decided yet."""
+class Roles(msgspec.Struct, eq=False):
+    _state: BrokerState
+    _pending_work: PendingWork
+    _peers: Peers
+    _replica_set: Replicas
+    _outgoing: OutgoingStreams
+    _incoming: IncomingStreams
+    _channel: ControllerChannel
+    _role_changed: Callable[[Replica, Turn], None]
+    """Is called when this broker begins or ceases to lead a partition."""
+    _deferred: list[tuple[TopicPartition, bytes]] = []
+    """Replicas to create as soon as an old directory of the same name is renamed."""
+    _early: dict[PartitionKey, dict[int, EarlyOpen]] = {}
+    """By partition and follower."""
+    _changed: dict[PartitionKey, None] = {}
+    """Partitions whose newest state is not applied yet, in the order in which they will be."""
+    _is_armed: bool = False
+    """An `ApplyDue` timer is running."""
+    _room: int = PARTITIONS_PER_TURN
+    """How many more partitions may be applied in this turn, which may bring several metadata
+    changes."""
+    has_applied: bool = False
+    """Whether this turn has applied partitions, so that `create_deferred` has to be called."""
+    proposing: dict[Replica, None] = {}
+    """Replicas with a proposed ISR change that the controller has not decided yet."""
 
     # --- metadata -------------------------------------------------------------------------
 

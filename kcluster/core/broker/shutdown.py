@@ -50,17 +50,14 @@ class ShutdownOverdue(Timer, msgspec.Struct):
     stage: Stage
 
 
-class Shutdown:
-    def __init__(
-        self, state: BrokerState, checkpoints: Checkpoints, roles: Roles, channel: ControllerChannel
-    ) -> None:
-        self._state = state
-        self._checkpoints = checkpoints
-        self._roles = roles
-        self._channel = channel
-        self.stage = Stage.SERVING
-        self._syncs: set[tuple[str, int]] = set()
-        self._is_clean = True
+class Shutdown(msgspec.Struct, eq=False):
+    _state: BrokerState
+    _checkpoints: Checkpoints
+    _roles: Roles
+    _channel: ControllerChannel
+    stage: Stage = Stage.SERVING
+    _syncs: set[tuple[str, int]] = set()
+    _is_clean: bool = True
 
     @property
     def is_complete(self) -> bool:

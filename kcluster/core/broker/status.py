@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from kcluster.basics.model import TopicPartition
 from kcluster.core.metadata import records
 from kcluster.core.replication.replica import Replica
@@ -37,31 +39,27 @@ REPLICAS_MS_MAX: Final = 2_000
 this often, so that a broker with a thousand of them spends less than 1 % of its time on that."""
 
 
-class Status:
-    def __init__(
-        self,
-        state: BrokerState,
-        replica_set: Replicas,
-        connections: Connections,
-        traffic: TrafficCounts,
-        transactions: Transactions,
-    ) -> None:
-        self._state = state
-        self._replica_set = replica_set
-        self._connections = connections
-        self._traffic = traffic
-        self._transactions = transactions
-        self.meter: Callable[[], tuple[list[monitoring.RequestTimes], int]] = _nothing_measured
-        """Returns the request times and the number of open connections. The process sets this,
-        because a state machine cannot measure them."""
-        self.shortages: Callable[[], list[monitoring.Shortage]] = list
-        """Returns the resources that are used up. The process sets this, too."""
-        self._watchers = Watchers()
-        self._sent: dict[TopicPartition, tuple[object, ...]] = {}
-        """The state of each replica as it was last sent to the watchers."""
-        self._replicas_due_ms = 0
-        self._sent_counters: monitoring.Counters | None = None
-        self._sent_transactions: list[monitoring.CoordinatedTransaction] = []
+def _nothing_measured() -> tuple[list[monitoring.RequestTimes], int]:
+    return [], 0
+
+
+class Status(msgspec.Struct, eq=False):
+    _state: BrokerState
+    _replica_set: Replicas
+    _connections: Connections
+    _traffic: TrafficCounts
+    _transactions: Transactions
+    meter: Callable[[], tuple[list[monitoring.RequestTimes], int]] = _nothing_measured
+    """Returns the request times and the number of open connections. The process sets this,
+    because a state machine cannot measure them."""
+    shortages: Callable[[], list[monitoring.Shortage]] = list
+    """Returns the resources that are used up. The process sets this, too."""
+    _watchers: Watchers = msgspec.field(default_factory=Watchers)
+    _sent: dict[TopicPartition, tuple[object, ...]] = {}
+    """The state of each replica as it was last sent to the watchers."""
+    _replicas_due_ms: int = 0
+    _sent_counters: monitoring.Counters | None = None
+    _sent_transactions: list[monitoring.CoordinatedTransaction] = []
 
     def describe_replicas(
         self, message: monitoring.DescribeReplicas, received: Received, turn: Turn
@@ -202,7 +200,3 @@ def _figures(replica: Replica) -> tuple[object, ...]:
         replica.state is None, log.log_start_offset, log.log_end_offset, log.high_watermark,
         log.size_bytes,
     )  # fmt: skip
-
-
-def _nothing_measured() -> tuple[list[monitoring.RequestTimes], int]:
-    return [], 0

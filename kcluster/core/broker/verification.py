@@ -16,6 +16,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING
 
+import msgspec
+
 from kcluster.basics.model import NO_LEADER, TopicPartition, by_topic
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.add_partitions_to_txn import (
@@ -51,13 +53,10 @@ UNCERTAIN = frozenset(
 """Errors that say nothing about the transaction. The client has to repeat its request."""
 
 
-class Verification:
-    def __init__(
-        self, state: BrokerState, transactions: Transactions, bus_requests: BusRequests
-    ) -> None:
-        self._state = state
-        self._transactions = transactions
-        self._bus_requests = bus_requests
+class Verification(msgspec.Struct, eq=False):
+    _state: BrokerState
+    _transactions: Transactions
+    _bus_requests: BusRequests
 
     def is_needed(self, tp: TopicPartition, producer: Producer, *, adds: bool) -> bool:
         """Whether the coordinator must be asked before the producer's next batch is appended here.

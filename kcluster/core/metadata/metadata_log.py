@@ -31,6 +31,7 @@ import struct
 from collections import deque
 from itertools import islice
 
+import msgspec
 from fastcrc import crc32
 
 from kcluster.basics.limits import LIMITS
@@ -48,47 +49,41 @@ _COMMITTED = struct.Struct(">QI")
 """The committed offset, and the CRC-32C of its eight bytes."""
 
 
-class MetadataLog:
-    def __init__(
-        self,
-        files: Files,
-        leader_epoch: int,
-        *,
-        directory: str = DIRECTORY,
-        snapshot_records: int = LIMITS.metadata_snapshot_records,
-        tail_records: int = LIMITS.metadata_tail_records,
-    ) -> None:
-        self.files = files
-        self.leader_epoch = leader_epoch
-        """Leader epoch of the batches: the incarnation of the controller."""
-        self.directory = directory
-        self._committed_path = f"{directory}/{COMMITTED_FILE}"
-        self.snapshot_records = snapshot_records
-        self.tail_records = tail_records
-        self.image = ClusterImage()
-        """The state of the cluster at `committed_offset`."""
-        self.end_offset = 0
-        """Offset of the next record. Records below it may not be committed yet."""
-        self.committed_offset = 0
-        """Exclusive end of the committed records. Invariant: committed_offset <= end_offset."""
-        self.snapshot_offset = 0
-        """`next_offset` of the newest snapshot; 0 without one."""
-        self._previous_snapshot = 0
-        self._segments: list[int] = []
-        """Base offsets in ascending order; the last segment is the active one."""
-        self._size = 0
-        """Size of the active segment in bytes, including batches of the current turn."""
-        self._rolls = False
-        """Whether the next batch begins a new segment. It does so only when all records are
-        committed."""
-        self._tail: deque[r.Record] = deque()
-        self._tail_offset = 0
-        """Offset of the first record in `_tail`. The last one has the offset `end_offset - 1`."""
-        self._unsynced: dict[str, None] = {}
-        """Paths written since the last sync was started. A dict, to keep their order."""
-        self._syncs_under_way = 0
-        self._sync_target = 0
-        """The committed offset after the running syncs have ended."""
+class MetadataLog(msgspec.Struct, eq=False):
+    files: Files
+    leader_epoch: int
+    """Leader epoch of the batches: the incarnation of the controller."""
+    directory: str = DIRECTORY
+    snapshot_records: int = LIMITS.metadata_snapshot_records
+    tail_records: int = LIMITS.metadata_tail_records
+    image: ClusterImage = msgspec.field(default_factory=ClusterImage)
+    """The state of the cluster at `committed_offset`."""
+    end_offset: int = 0
+    """Offset of the next record. Records below it may not be committed yet."""
+    committed_offset: int = 0
+    """Exclusive end of the committed records. Invariant: committed_offset <= end_offset."""
+    snapshot_offset: int = 0
+    """`next_offset` of the newest snapshot; 0 without one."""
+    _previous_snapshot: int = 0
+    _segments: list[int] = []
+    """Base offsets in ascending order; the last segment is the active one."""
+    _size: int = 0
+    """Size of the active segment in bytes, including batches of the current turn."""
+    _rolls: bool = False
+    """Whether the next batch begins a new segment. It does so only when all records are
+    committed."""
+    _tail: deque[r.Record] = msgspec.field(default_factory=deque)
+    _tail_offset: int = 0
+    """Offset of the first record in `_tail`. The last one has the offset `end_offset - 1`."""
+    _unsynced: dict[str, None] = {}
+    """Paths written since the last sync was started. A dict, to keep their order."""
+    _syncs_under_way: int = 0
+    _sync_target: int = 0
+    """The committed offset after the running syncs have ended."""
+
+    @property
+    def _committed_path(self) -> str:
+        return f"{self.directory}/{COMMITTED_FILE}"
 
     # --- append and commit ----------------------------------------------------------------
 

@@ -13,6 +13,8 @@ import hmac
 from collections.abc import Mapping
 from typing import Final
 
+import msgspec
+
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.refusals import NAME_CHARACTERS
 from kcluster.core.sasl.exchange import Accepted, Rejected
@@ -56,15 +58,10 @@ class PasswordCheck:
         return Accepted(self._user)
 
 
-class PlainExchange:
-    def __init__(
-        self,
-        credentials: Mapping[str, Mapping[ScramMechanism, ScramCredential]],
-        secret: str,
-    ) -> None:
-        """`secret` goes into made-up salts."""
-        self._credentials = credentials
-        self._secret = secret
+class PlainExchange(msgspec.Struct, eq=False):
+    _credentials: Mapping[str, Mapping[ScramMechanism, ScramCredential]]
+    _secret: str
+    """It goes into made-up salts."""
 
     def evaluate(self, token: bytes) -> PasswordCheck | Rejected:
         try:

@@ -15,11 +15,10 @@ from typing import ClassVar, Final, TypeAlias
 
 import msgspec
 
-from kcluster.basics.model import COORDINATOR, SUPERVISOR, process_of_id
+from kcluster.basics.model import CONTROLLER_NAMES, COORDINATOR, SUPERVISOR, process_of_id
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.wire.bus.request_fault import RequestFault
 
-COORDINATOR_NAMES: Final = ("coordinator", "controller")
 ALL: Final = "all"
 
 LINK_EXAMPLE: Final = "kcluster fault link 1-2"
@@ -342,7 +341,7 @@ def _ids(side: str, text: str) -> list[int]:
         return []
     ids = []
     for word in side.split(","):
-        if word in COORDINATOR_NAMES:
+        if word in CONTROLLER_NAMES:
             ids.append(COORDINATOR)
         elif word.isascii() and word.isdigit() and len(word) < 10:
             ids.append(int(word))

@@ -105,36 +105,30 @@ class Handshake:
         self.is_queued = False
 
 
-class Handshakes:
+class Handshakes(msgspec.Struct, eq=False):
     """All handshakes of a broker that are under way."""
 
-    def __init__(
-        self,
-        certificates: Certificates,
-        loop: Loop,
-        opened: Callable[[TlsStream, Origin], None],
-        failed: Callable[[Origin, str], None],
-        user_of: Callable[[bytes], str],
-    ) -> None:
-        """`opened` gets each connection when it can be used, and `failed` the cause when there was
-        an error. `user_of` returns the user that a certificate (in DER) names, or raises
-        ValueError."""
-        self._certificates = certificates
-        self._loop = loop
-        self._opened = opened
-        self._failed = failed
-        self._user_of = user_of
-        self._received = memoryview(bytearray(RECEIVED_BYTES))
-        self._all: dict[int, Handshake] = {}
-        """By file descriptor, the oldest first."""
-        self._begun: dict[int, Handshake] = {}
-        """Those that have memory for their handshake, the oldest first."""
-        self._queue: deque[Handshake] = deque()
-        """Those whose clients have sent something, or have closed their connection."""
-        self._is_busy = False
-        """Whether the thread has work, or the loop will call `_begin_step`."""
-        self._work: SimpleQueue[Handshake | None] = SimpleQueue()
-        self._thread: Thread | None = None
+    _certificates: Certificates
+    _loop: Loop
+    _opened: Callable[[TlsStream, Origin], None]
+    """Gets each connection when it can be used."""
+    _failed: Callable[[Origin, str], None]
+    """Gets the cause when a handshake has failed."""
+    _user_of: Callable[[bytes], str]
+    """Returns the user that a certificate (in DER) names, or raises ValueError."""
+    _received: memoryview = msgspec.field(
+        default_factory=lambda: memoryview(bytearray(RECEIVED_BYTES))
+    )
+    _all: dict[int, Handshake] = {}
+    """By file descriptor, the oldest first."""
+    _begun: dict[int, Handshake] = {}
+    """Those that have memory for their handshake, the oldest first."""
+    _queue: deque[Handshake] = msgspec.field(default_factory=deque)
+    """Those whose clients have sent something, or have closed their connection."""
+    _is_busy: bool = False
+    """Whether the thread has work, or the loop will call `_begin_step`."""
+    _work: SimpleQueue[Handshake | None] = msgspec.field(default_factory=SimpleQueue)
+    _thread: Thread | None = None
 
     def __len__(self) -> int:
         return len(self._all)
