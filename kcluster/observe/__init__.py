@@ -1,22 +1,28 @@
-"""The state of a running cluster, and what has happened in it.
+"""This package tells the state of a cluster, and explains what has happened in it.
 
+remote/          the state and the events of any Kafka cluster, from Kafka's own requests
+files/           reads and checks the files of a cluster
 snapshot         the state of all brokers and partitions as one value
 build_status     makes a snapshot from what the processes report
-watch            the same, kept up to date by what the processes send
+watch            keeps a snapshot up to date with what the processes send
 clients          which Kafka clients are connected to each broker
 problems         what is wrong with a cluster, in words
 shortages        what a broker has run out of, in words
-held_back        transactions for whose end consumers wait; `held_back_texts` says it in words
+held_back        transactions for whose end consumers wait
+held_back_texts  describes those transactions in words
 metrics          a snapshot as Prometheus metrics
-failover         kill brokers, and follow what that causes
+failover         kills brokers, and follows what that causes
+progress         decides how long to wait for a cluster that recovers
 local_time       the times of events, for users
 event_traces     events as structs with typed fields
 timeline         the steps of a failover, from events
-outages          what each fault did, from events; `outage_texts` says it in a sentence
+outages          what each fault did, from events
+outage_texts     describes an outage in one sentence
 causes           why a partition is as it is, from the journal of events
 rebalances       why a group has rebalanced, from the same journal
 redeliveries     which records of share groups came back or were archived, from the same journal
 shares           the records that share groups have in flight, and who holds them
 leaderships      when brokers began to lead a partition, and with which log
 process_history  the last events of each process
+fault_history    the faults in a journal, as causes of what followed
 """

@@ -1,4 +1,4 @@
-"""Reads and checks the files of a cluster, whether it runs or not.
+"""This package reads and checks the files of a cluster, and reads and writes records as text.
 
 segments             the segment files of each replica: `kcluster segments`
 dump                 the content of any file: `kcluster dump-segment`
@@ -10,6 +10,7 @@ verify_transactions  a check of its transaction indexes
 verify_compacted     a comparison of the replicas of a compacted topic
 checked_replica      the replica, and what was found
 record_json          keys, values and headers of records as JSON fields
+jsonl                records as JSON lines, for `consume` and `produce`
 record_template      records as text, in the format of `consume -f`
 encodings            text files as editors save them, for commands that read such files
 """

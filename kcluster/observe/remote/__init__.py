@@ -1,12 +1,12 @@
-"""The state and the events of any Kafka cluster, from Kafka's own requests. Nothing here writes.
+"""This package follows any Kafka cluster with Kafka's own requests, and never writes to it.
 
-watch       `ExternalWatch`: connects, and returns snapshots and events
-rounds      decides which query runs when, and at which broker
-asking      what a query is, and how it fails
-layout      the queries about brokers, topics, leaders and ISRs
-offsets     the queries about offsets, lag, rates and open transactions
-details     the queries about sizes, settings, the controller, reassignments and ELRs
-groups      the query about consumer groups, whose responses become events
-known       what the responses have said so far
-composing   makes a `ClusterSnapshot` of that
+watch         `ExternalWatch` connects, and returns snapshots and events: begin here
+poller        decides which query runs when, and at which broker
+query         how a query sends its requests, and how it fails
+topology      the queries about brokers, topics, leaders and ISRs
+offsets       the queries about offsets, lag, rates and open transactions
+details       the queries about sizes, settings, the controller, reassignments and ELRs
+groups        the query about consumer groups, whose responses become events
+state         what the responses have said so far
+build_status  makes a `ClusterSnapshot` of that state
 """

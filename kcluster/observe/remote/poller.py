@@ -4,7 +4,7 @@ A job is one part of the state at one broker, or at any broker. It runs again so
 ended, so its rounds never overlap. A connection serves one job at a time: a timeout, which closes
 the connection, then hits no other job. Metadata and offsets use the first connection to a broker,
 and everything that may be slow uses the second. A broker that does not respond gets only the small
-request of `layout.presence`.
+request of `topology.presence`.
 """
 
 from __future__ import annotations

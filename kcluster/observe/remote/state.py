@@ -41,7 +41,7 @@ class Partition:
     """Whether the last stable offset is below the high watermark, and was not seen to rise."""
     held_back: HeldBack | None = None
     status: PartitionStatus | None = None
-    """What `composing` has made of the above. Each change sets it to None."""
+    """What `build_status` has made of the above. Each change sets it to None."""
 
 
 @dataclass(slots=True)

@@ -9,7 +9,7 @@ their certificate again for new connections (`world/tcp/handshakes.py`). So it c
 they run, also by one that clients must refuse. Users can put a certificate of their own there, with
 its key in the same file or in broker.key.
 
-`issuing.py` makes them, with the package `cryptography`. That happens in a process of its own,
+`certificate_authority.py` makes them with the package `cryptography`, in a process of its own,
 because the import takes 140 ms and much memory.
 """
 

@@ -1,9 +1,9 @@
 """Describes what happens in a cluster as events, which `kcluster events` and the TUI show.
 
     traces of server processes --.
-    starts, ends, commands ------+--> Chronicle --> journal on disk, and clients that follow events
+    starts, ends, commands ------+--> EventRecorder --> journal on disk, and following clients
 
-A `EventRecorder` only records. Nothing in the cluster depends on it.
+An `EventRecorder` only records. Nothing in the cluster depends on it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Schemas of Avro, JSON Schema and Protobuf: their canonical text, compatibility, and values.
+"""This package parses and compares schemas of Avro, JSON Schema and Protobuf, and encodes values.
 
 The package does no I/O, except that it runs protoc. The libraries of a format are imported with its
 first schema.
@@ -22,7 +22,8 @@ json_comparison  whether one schema allows the values of another
 json_validation  whether a value fits a schema
 
 Protobuf
-protobuf_schema         a `.proto` file with its imports, and its values
+protobuf_schema         a `.proto` file with its imports
+protobuf_values         values as bytes and as JSON
 protobuf_compiler       runs protoc, which turns text into a descriptor
 protobuf_text           prints a descriptor as text
 protobuf_compatibility  the changes that are refused

@@ -1,1 +1,12 @@
-"""TODO"""
+"""The judges compare what a load has sent with what the replicas hold and the readers received.
+
+load          gives a finished load to the judges, and builds its report: begin here
+replicas      reads the batches of each replica
+records       finds lost, duplicated and reordered records
+transactions  checks what consumers with read_committed received
+share_groups  checks what the members of a share group received
+verdict       the anomalies, and where they are
+findings      the cause of each anomaly, from the journal of the cluster
+faults        what was broken when, from the same journal
+marks         how the cluster reacted, from the same journal
+"""

@@ -36,7 +36,7 @@ FINDINGS_MAX: Final = 100
 """Maximum number of findings in a report: those with the most records."""
 
 OF_SHARE_GROUPS: Final = ("delivered-after-accept", "delivered-too-often", "archived-early")
-"""The anomalies of `share_judge`."""
+"""The anomalies that `share_groups.py` finds."""
 
 MAY_FOLLOW: Final = frozenset(
     {"lost-write", "inconsistent-offsets", "nonmonotonic-poll", "poll-skip", "unseen"}

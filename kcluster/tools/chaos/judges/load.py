@@ -1,8 +1,8 @@
 """Judges a load that has finished: reads its replicas, asks the judges, and builds the report.
 
-replicas --> judge --------------.
-readers  --> transaction_judge --+--> Verdict --> findings, with the journal --> Report
-members  --> share_judge --------'
+replicas --> records.py -------.
+readers  --> transactions.py --+--> Verdict --> findings, with the journal --> Report
+members  --> share_groups.py --'
 """
 
 from __future__ import annotations

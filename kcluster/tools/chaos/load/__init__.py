@@ -1,1 +1,21 @@
-"""TODO"""
+"""A load writes and reads numbered records, and stores what happened to each of them.
+
+load                the whole test, step by step: begin here
+run                 runs a load from its first record to its report
+plan                the settings of a load
+topic               creates the topic, and reads the state of its partitions
+workload            keys and values that say which send they belong to
+client_thread       the base class of the writer and reader threads
+writer              the threads that write records
+transaction_writer  the threads that write records in transactions
+reader              the threads that read records
+share_reader        the threads that read as members of a share group
+share_group         sets up and deletes that group
+ledger              the outcome of every send, and the figures of all clients
+seen                the records that the readers received
+deliveries          what the members of a share group have seen
+latencies           a histogram of latencies
+samples             throughput and latencies over time
+waits               the times in which writers or readers had no service
+published           lets the TUI show the figures and the verdict
+"""

@@ -1,4 +1,4 @@
-"""Writes and reads records while faults happen. `load_judge` then checks every replica.
+"""Writes and reads records while faults happen. `judges/load.py` then checks every replica.
 
     Load(plan, cluster)
       .prepare()      creates the topic, and notes the current end of each partition
