@@ -1,4 +1,4 @@
-"""Which Kafka clients are connected to the brokers of a running cluster."""
+"""Finds the Kafka clients that are connected to the brokers of a running cluster."""
 
 from __future__ import annotations
 

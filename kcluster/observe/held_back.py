@@ -1,4 +1,4 @@
-"""Open transactions for whose end consumers with read_committed wait.
+"""Finds the open transactions that hold back consumers with read_committed.
 
 The leader of a partition reports the producer of the first open transaction in its log, and the
 transaction coordinators report the transactional ids of all transactions that have been open for a

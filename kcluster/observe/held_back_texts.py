@@ -1,4 +1,4 @@
-"""What users are told about the open transactions for whose end consumers wait."""
+"""Describes for users the open transactions that hold back consumers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""When brokers began to lead a partition, with which log, and why the leader before had to go.
+"""Finds when each broker began to lead a partition, with which log, and why the leader changed.
 
 Not every election leads to a leadership: a broker may end or hang before it learns that it was
 elected. The epochs of such elections are passed over.

@@ -168,7 +168,7 @@ def _traffic(counters: Mapping[int, Counters]) -> Iterator[Metric]:
     throttled = _Subjects("broker", {(id,): own.throttled for id, own in counters.items()})
     yield throttled.counter(
         "kcluster_throttled_requests",
-        "Answers with a throttle time, because the client was above a quota",
+        "Responses with a throttle time, because the client was above a quota",
         lambda totals: totals.requests,
     )
     yield throttled.counter(
@@ -179,7 +179,7 @@ def _traffic(counters: Mapping[int, Counters]) -> Iterator[Metric]:
 def _request_times(counters: Mapping[int, Counters]) -> Metric:
     family = HistogramMetricFamily(
         "kafka_network_requestmetrics_totaltime_seconds",
-        "Time from the last byte of a request over TCP to its answer, including time in purgatory",
+        "Time from the last byte of a request over TCP to its response, with the time in purgatory",
         labels=["broker", "request"],
     )
     bounds = [*(str(bound_ms / 1000) for bound_ms in REQUEST_BOUNDS_MS), "+Inf"]

@@ -1,4 +1,4 @@
-"""What an outage did, as one sentence for users. No I/O.
+"""Describes the effects of an outage in one sentence for users. No I/O.
 
 broker 2 killed: 7 leaders moved in 41 ms, no writes for up to 136 ms, in sync again after 1.4 s
 """

@@ -1,4 +1,4 @@
-"""Outages: what began each one, what followed from it, and whether it is over. No I/O.
+"""Finds the outages in events: the cause of each, its effects, and whether it is over. No I/O.
 
     events, snapshots --> Outages --> Outage: the steps of each process (Timeline), its events
                                           '-> observe/outage_texts.py: one sentence for users

@@ -46,13 +46,13 @@ def problems(
             if registered is None or registered.is_fenced:
                 texts.append(f"{name} is fenced")
             elif info.state.id not in responding:
-                texts.append(f"{name} runs but does not answer: see its log")
+                texts.append(f"{name} runs but does not respond: see its log")
     texts = partition_problems(partitions, [*texts, *shortages])
     if (registry := description.registry) is not None and registry.state != "running":
         how = f"down ({registry.last_end})" if registry.state != "starting" else registry.state
         texts.append(f"the schema registry is {how}")
     if image is None:
-        texts.append("leaders and ISRs are unknown: no process could be asked for the metadata")
+        texts.append("leaders and ISRs are unknown: no process has sent the metadata")
     return texts
 
 

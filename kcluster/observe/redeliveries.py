@@ -1,4 +1,4 @@
-"""Which records of share groups were not accepted, by whom and why, from the journal. No I/O.
+"""Finds in the journal which records of share groups were not accepted, by whom and why. No I/O.
 
 Members get records in ranges, which become shorter as some of their records are accepted. The
 earlier deliveries of a range are therefore those of the last range that overlaps it and has a lower

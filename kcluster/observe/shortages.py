@@ -26,7 +26,7 @@ def _text(shortage: Shortage) -> str:
             )
         case "requests":
             return (
-                f"has {_mib(used)} of requests in memory and reads no more until it has answered "
+                f"has {_mib(used)} of requests in memory and reads no more until it has handled "
                 "some: let clients send less, or start the cluster with "
                 f"-X queued.max.request.bytes={2 * limit}"
             )

@@ -51,7 +51,7 @@ def _kill_holder(directory: Path) -> bool:
         if time.monotonic() > deadline:
             raise UsageError(
                 f"process {pid} has not ended, although it was killed",
-                "it waits for a disk or file system, and can only end when that answers",
+                "it waits for a disk or file system, and can only end when that responds",
                 f"ps -o pid,state,wchan,comm -p {pid}",
             )
         time.sleep(POLL_S)

@@ -138,11 +138,11 @@ class Gate:
         host = local_host(self._cluster.hosts[0])
 
         def authenticate_at(broker: ProcessInfo) -> str | None:
-            sign_in = SaslExchange(credentials, secrets.token_urlsafe(24), "kcluster-registry")
+            exchange = SaslExchange(credentials, secrets.token_urlsafe(24), "kcluster-registry")
             opened = socket.create_connection((host, broker.port), BROKER_S)
             opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             try:
-                secured(opened, host, self._to_brokers, sign_in).close()
+                secured(opened, host, self._to_brokers, exchange).close()
             except Refused as error:
                 return str(error)
             return None
@@ -162,7 +162,7 @@ class Gate:
                     return ask(info)
                 except (OSError, KclusterError) as error:
                     why = f"broker {info.state.id}: {error}"
-        raise RegistryError(Code.STORE_FAILED, f"The caller's rights cannot be checked: {why}")
+        raise RegistryError(Code.STORE_FAILED, f"The caller's permissions cannot be checked: {why}")
 
     # --- what the caller may do -----------------------------------------------------------
 
@@ -177,7 +177,7 @@ class Gate:
         if not authorizer.allows(acls, client, operation, Resource.TOPIC, TOPIC):
             raise RegistryError(
                 Code.NOT_PERMITTED,
-                f"User {client.user} needs the right {operation.name} on the topic {TOPIC}.",
+                f"User {client.user} needs the permission {operation.name} on the topic {TOPIC}.",
             )
 
     def _acls_of(self, broker: ProcessInfo) -> Acls:

@@ -308,8 +308,8 @@ class RegistryClient:
         try:
             return msgspec.json.decode(response or b"null", type=kind)
         except (ValueError, RecursionError) as error:
-            why = printable(f"its answer to {method} {path} cannot be read: {error}")
-            raise Unreachable(f"{self.url} does not answer like a schema registry", why) from None
+            why = printable(f"its response to {method} {path} cannot be read: {error}")
+            raise Unreachable(f"{self.url} does not respond like a schema registry", why) from None
 
     def pages(self, kind: type[list[T]], path: str) -> tuple[list[T], bool]:
         """The items of a list whose responses the registry may cut off, as Confluent's does with
@@ -329,8 +329,8 @@ class RegistryClient:
                 return list(items), not page
             items |= dict.fromkeys(page)
             offset += len(page)
-        why = f"its answer to GET {path} has more than {PAGES_MAX:,} pages"
-        raise Unreachable(f"{self.url} does not answer like a schema registry", why)
+        why = f"its response to GET {path} has more than {PAGES_MAX:,} pages"
+        raise Unreachable(f"{self.url} does not respond like a schema registry", why)
 
     def _with_retries(self, method: str, path: str, content: bytes | None) -> bytes:
         began, count = clock.monotonic(), 0
@@ -392,7 +392,7 @@ class RegistryClient:
         while piece := response.read1(1 << 16):
             body += piece
             if len(body) > RESPONSE_BYTES_MAX:
-                raise _TooLarge(f"its answer has more than {RESPONSE_BYTES_MAX:,} bytes")
+                raise _TooLarge(f"its response has more than {RESPONSE_BYTES_MAX:,} bytes")
             if time.monotonic() > deadline:
                 raise TimeoutError
         return bytes(body)
@@ -413,13 +413,13 @@ class RegistryClient:
     def _unreachable(self, error: Exception) -> Unreachable:
         why, hint = getattr(error, "strerror", None) or str(error), ""
         if isinstance(error, TimeoutError):
-            why = f"it has not answered in {self.timeout_s:g} s"
+            why = f"it has not responded in {self.timeout_s:g} s"
         elif isinstance(error, ssl.SSLError):
             why = access.tls_problem(error)
             hint = ConnectionOptions("--registry-ca FILE") if why == access.UNKNOWN_CA else ""
         elif isinstance(error, ConnectionResetError | http.client.HTTPException):
             is_plain = self.url.startswith("http:")
-            why = "it has not answered in HTTP" + "; it may need https://" * is_plain
+            why = "it has not responded in HTTP" + "; it may need https://" * is_plain
         what = f"cannot reach the schema registry at {self.url}"
         failure = NoResponse(what, why, hint)
         failure.is_temporary = not isinstance(error, _TooLarge | ssl.SSLCertVerificationError)

@@ -35,7 +35,7 @@ class Decision:
     """The response to a request, which is sent after the records have been written."""
 
     entries: Sequence[Entry]
-    answer: object
+    response: object
 
 
 Handler = Callable[[Subjects, Request], object]

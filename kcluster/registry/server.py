@@ -195,7 +195,7 @@ class _Connection(http.server.BaseHTTPRequestHandler):
             except RegistryError as error:
                 self._refuse(error)
             except Exception:
-                _log.exception("the registry failed to answer %r", self.requestline)
+                _log.exception("the registry failed to respond to %r", self.requestline)
                 self._refuse(RegistryError(500, "The registry has a bug. Its log has the details."))
             else:
                 self._send(HTTPStatus.OK, response)
@@ -227,7 +227,7 @@ class _Connection(http.server.BaseHTTPRequestHandler):
         for name in set(request.not_followed()) - self._server.logged:
             self._server.logged.add(name)
             _log.warning("the registry ignores the parameter %s, which a request has set", name)
-        response = self._server.store.answer(
+        response = self._server.store.respond(
             route.needs, lambda subjects: route.decide(subjects, request)
         )
         return response if isinstance(response, bytes) else msgspec.json.encode(response)

@@ -1,8 +1,8 @@
 """Keeps `Subjects` equal to what `_schemas` holds, for any number of threads.
 
-    read:   catch up with the topic, answer
+    read:   catch up with the topic, respond
     write:  catch up, decide; then, one write at a time:
-            catch up, decide again, append, read the records back, answer
+            catch up, decide again, append, read the records back, respond
 
 The store catches up for each request, so that a request sees what happened to the topic before it.
 The first decision of a write parses and compares schemas, and the second one finds the results.
@@ -35,8 +35,8 @@ STORE_MS: Final = 10_000
 
 KNOWN_MS: Final = 1000
 KNOWN_AGAIN_MS: Final = 50
-"""How long a request waits for the brokers if memory has its answer: at first, and while they have
-not answered since."""
+"""How long a request waits for the brokers if memory has its response: at first, and while they
+have not responded since."""
 
 RETRY_S: Final = 0.02
 
@@ -68,11 +68,11 @@ class Store:
         """Guards `_subjects` and `_position`. No thread waits for a broker, or parses or compares
         schemas, while it holds it."""
 
-    def answer(self, needs: Needs, decide: Decide) -> object:
+    def respond(self, needs: Needs, decide: Decide) -> object:
         """Raises RegistryError."""
         deadline = Deadline(self._timeout_ms)
         if needs is Needs.NOTHING:
-            return decide(Subjects()).answer
+            return decide(Subjects()).response
         if needs is Needs.KNOWN:
             try:
                 wait_ms = KNOWN_AGAIN_MS if self._is_cut_off else KNOWN_MS
@@ -81,7 +81,7 @@ class Store:
                 self._is_cut_off = True
                 with contextlib.suppress(RegistryError), self._state:
                     if self._is_whole:
-                        return decide(self._subjects).answer
+                        return decide(self._subjects).response
                 self._catch_up(deadline)
         else:
             self._catch_up(deadline)
@@ -89,7 +89,7 @@ class Store:
             at = self._position
             try:
                 if not (decision := decide(self._subjects)).entries:
-                    return decision.answer
+                    return decision.response
             except RegistryError:
                 # A refusal may rest on a version number that another write has taken meanwhile.
                 if needs is not Needs.WRITE or at == self._position:
@@ -123,7 +123,7 @@ class Store:
                     continue  # records have arrived while the lock was released
                 self._read_back = {}
             if not decision.entries:
-                return decision.answer
+                return decision.response
             if at.topic_id is None:
                 self._do(topic.create(), deadline)
                 continue
@@ -131,7 +131,7 @@ class Store:
                 self._do(topic.ensure_compacted(), deadline)
                 self._compacted_id = at.topic_id
             if self._append(at, decision.entries, deadline):
-                return decision.answer
+                return decision.response
 
     def _append(self, at: Position, entries: Sequence[Entry], deadline: Deadline) -> bool:
         """Write the records. Returns False if another batch came first; decide again then."""
@@ -205,7 +205,7 @@ def _holding(lock: threading.Lock, deadline: Deadline) -> Iterator[None]:
 
 
 def _timed_out() -> RegistryError:
-    return _failed("no broker answered in time", is_late=True)
+    return _failed("no broker responded in time", is_late=True)
 
 
 def _failed(why: str, *, is_late: bool = False) -> RegistryError:

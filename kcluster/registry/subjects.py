@@ -1,4 +1,4 @@
-"""What a registry knows: subjects with their versions, levels and modes.
+"""Keeps the state of a registry: subjects with their versions, levels and modes.
 
 The state changes only in `replay`, with the records of `_schemas`. `changes.py` decides which
 records to write. Replaying parses no schema, so its cost does not depend on their formats.
@@ -142,7 +142,7 @@ class Subjects:
         for each in old.references or ():
             _discard(self._referrers, (each.subject, each.version), place)
 
-    # --- questions
+    # --- queries
 
     def names(self, *, deleted: bool = False) -> list[str]:
         """The subjects, sorted. `deleted` includes those whose versions are all soft-deleted."""

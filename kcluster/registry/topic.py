@@ -33,7 +33,7 @@ BATCH_BYTES_MAX: Final = 8 << 20
 """`max.message.bytes` of the topic. The largest schema fits also if JSON escapes all of it."""
 
 REQUEST_MS: Final = 3000
-"""When a leader has not answered after this time, Metadata is asked whether it still leads."""
+"""When a leader has not responded after this time, Metadata tells whether it still leads."""
 
 NOT_NEXT: Final = (ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.DUPLICATE_SEQUENCE_NUMBER)
 

@@ -216,9 +216,9 @@ def client_settings(
     if user is not None and not settings.certificate:
         raise NotFound(
             f"cluster {cluster.name} has neither a password nor a certificate for user {user}",
-            "its clients sign in with tokens, which kcluster does not make"
+            "its clients authenticate with tokens, which kcluster does not make"
             if security.mechanisms
-            else "its clients do not sign in",
+            else "its clients do not authenticate",
             f"kcluster cert client {shlex.quote(user)} -c {cluster.name}"
             if security.has_tls and not security.mechanisms
             else f"kcluster up -c {cluster.name} --auth scram",

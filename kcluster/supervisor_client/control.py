@@ -238,7 +238,7 @@ class ControlClient(ZmqClient):
     def _late(self, timeout_ms: int) -> ControlTimeout:
         return ControlTimeout(
             f"the supervisor of cluster {self.name} has not finished in {timeout_ms} ms",
-            "it answers, but the command takes longer",
+            "it responds, but the command takes longer",
             f"kcluster status -c {self.name}",
         )
 
@@ -251,7 +251,7 @@ def silent(name: str, supervisor_pid: int) -> ControlTimeout:
     if _is_stopped(supervisor_pid):
         error = SupervisorStopped
         why = f"{process} is stopped; kill -CONT {supervisor_pid} continues it"
-    what = f"the supervisor of cluster {name} does not answer"
+    what = f"the supervisor of cluster {name} does not respond"
     return error(what, why, f"kcluster down --force -c {name}")
 
 
@@ -277,7 +277,7 @@ def _warn(processes: Iterable[bus.ProcessState]) -> None:
     import logging  # noqa: PLC0415 - takes 5 ms, and is rarely needed
 
     ids = ", ".join(f"broker {each.id}" for each in processes)
-    logging.getLogger("kcluster.client").warning("still waiting: %s has not answered", ids)
+    logging.getLogger("kcluster.client").warning("still waiting: %s has not responded", ids)
 
 
 class BusClient(ZmqClient):

@@ -53,7 +53,7 @@ def test_any_kafka_has_no_columns_for_what_is_not_known(capsys: pytest.CaptureFi
     output.console().print(status._report(kafka.watch().snapshot(), is_wide=False))
     lines = [" ".join(line.split()) for line in capsys.readouterr().out.splitlines()]
     assert lines[0] == "made-up DEGRADED brokers 2/3"
-    why = "the user lacks the right DESCRIBE on the cluster"
+    why = "the user lacks the permission DESCRIBE on the cluster"
     assert f"· not known: controller, sizes, because {why}" in lines
     assert {"ID STATE ADDRESS LEADS REPLICAS", "3 no answer kafka-3:9092 0 1"} < set(lines)
     assert "t0-0 1 0 1,2,3 100 L F F" in lines

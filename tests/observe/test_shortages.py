@@ -36,5 +36,5 @@ def test_a_cluster_with_a_shortage_or_a_silent_broker_is_not_ok() -> None:
     found = build_snapshot(described(1, 2, 3), image_of(1, 2, 3), {1: fine, 2: short})
     assert found.health == "degraded"
     [silent, exhausted] = found.problems
-    assert silent.startswith("broker 3 runs but does not answer")
+    assert silent.startswith("broker 3 runs but does not respond")
     assert exhausted.startswith("broker 2 has no file descriptors left")

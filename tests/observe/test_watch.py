@@ -28,7 +28,7 @@ class Supervisor:
         self._socket.bind(endpoint)
         self._watcher = b""
 
-    def answer(self) -> None:
+    def respond(self) -> None:
         """Wait for the request of a watcher."""
         while not isinstance(command := self._receive(), c.Watch):
             assert isinstance(command, c.Follow)
@@ -45,8 +45,8 @@ class Supervisor:
             c.ProcessInfo(bus.ProcessState(1, 1, "", 101, state)),
         ]
         description = c.Description("dev", "/dev", 1, "up", "no", {}, processes)
-        answer = msgspec.msgpack.encode(c.NumberedResponse(2, description))
-        self._socket.send_multipart([self._watcher, answer])
+        response = msgspec.msgpack.encode(c.NumberedResponse(2, description))
+        self._socket.send_multipart([self._watcher, response])
 
     def close(self) -> None:
         self._context.destroy(linger=0)
@@ -67,11 +67,11 @@ def supervisor(endpoint: str) -> Iterator[Supervisor]:
 def test_a_death_is_told_at_once_and_not_at_the_next_interval(
     endpoint: str, supervisor: Supervisor
 ) -> None:
-    answering = threading.Thread(target=supervisor.answer)
-    answering.start()
+    responding = threading.Thread(target=supervisor.respond)
+    responding.start()
     with Watch("dev", endpoint, interval_ms=MINUTE_MS) as watching:
         states = [watching.look().snapshot.brokers[0].state]
-        answering.join()
+        responding.join()
         times = [time.monotonic()]
         for state in ("killed", "starting"):
             supervisor.tell(state)

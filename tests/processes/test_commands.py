@@ -24,9 +24,9 @@ def test_the_event_of_a_stop_is_recorded_before_the_broker_can_react() -> None:
 def test_the_hint_for_a_paused_coordinator_is_a_command_that_resumes_it() -> None:
     supervisor = Mock(phase="up", processes={COORDINATOR: Mock(id=COORDINATOR, state="paused")})
     supervisor.workdir.cluster.name = "dev"
-    answer = asyncio.run(Commands(supervisor).carry_out(c.Start([COORDINATOR])))
-    assert isinstance(answer, c.Refused)
-    assert answer.hint == "kcluster resume-broker --coordinator -c dev"
+    response = asyncio.run(Commands(supervisor).carry_out(c.Start([COORDINATOR])))
+    assert isinstance(response, c.Refused)
+    assert response.hint == "kcluster resume-broker --coordinator -c dev"
 
 
 @pytest.mark.parametrize(
@@ -35,8 +35,8 @@ def test_the_hint_for_a_paused_coordinator_is_a_command_that_resumes_it() -> Non
 def test_faults_of_disks_are_refused_where_the_setting_is_off(command: c.Command) -> None:
     supervisor = Mock(phase="up", processes={1: Mock(id=1)})
     supervisor.workdir.cluster.options = {"fault.injection.enable": "false"}
-    answer = asyncio.run(Commands(supervisor).carry_out(command))
-    assert isinstance(answer, c.Refused)
-    assert "-X fault.injection.enable=true" in answer.hint
+    response = asyncio.run(Commands(supervisor).carry_out(command))
+    assert isinstance(response, c.Refused)
+    assert "-X fault.injection.enable=true" in response.hint
     supervisor.signal.assert_not_called()
     supervisor.faults.begin.assert_not_called()

@@ -83,7 +83,7 @@ def test_no_more_compactors_run_than_allowed() -> None:
     asyncio.run(story())
 
 
-def test_a_repeated_request_is_answered_with_the_same_outcome() -> None:
+def test_a_repeated_request_gets_the_same_outcome() -> None:
     async def story() -> None:
         line = Line(at_once=1)
         line.compactors.request(1, 7, 1)

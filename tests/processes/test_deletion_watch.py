@@ -1,4 +1,4 @@
-"""Clusters whose sockets or directory are deleted, or whose supervisor does not answer."""
+"""Clusters whose sockets or directory are deleted, or whose supervisor does not respond."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ def test_a_supervisor_that_hangs_is_reported_soon_and_can_be_killed(toys: Toys, 
         (NotRunning, lambda: list(cluster.control().follow(-1, 100))),
         (NotRunning, lambda: watch("toys").look()),
     ):
-        with pytest.raises(kind, match="does not answer") as refused:
+        with pytest.raises(kind, match="does not respond") as refused:
             ask()
         assert refused.value.hint == "kcluster down --force -c toys"
         assert f"kill -CONT {cluster.launch.pid}" in refused.value.why

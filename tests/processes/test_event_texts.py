@@ -44,7 +44,7 @@ def test_the_text_of_an_event_has_no_control_characters_of_a_client() -> None:
     chronicle, kept = make_chronicle()
     failed = t.SignInFailed("\x1b[31meve\n", "127.0.0.1", "PLAIN", "there is no such user")
     chronicle.add_traces(1, 5, 1000, 5_000_000, [failed])
-    assert kept[0].text.startswith(r"\x1b[31meve\n from 127.0.0.1 could not sign in")
+    assert kept[0].text.startswith(r"\x1b[31meve\n from 127.0.0.1 could not authenticate")
 
 
 @pytest.mark.parametrize(

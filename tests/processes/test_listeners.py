@@ -146,17 +146,17 @@ UNSIGNED = {"sasl.oauthbearer.unsigned.tokens.enable": "true"}
     [
         (Security(has_tls=True), {}, "can read and write this cluster: there is no auth"),
         (Security(has_acls=True), {}, "can connect to this cluster: there is no authentication"),
-        (Security(mechanisms=("PLAIN",)), {}, "the network can read what clients sign in with"),
+        (Security(mechanisms=("PLAIN",)), {}, "the network can read credentials that are sent"),
         (Security(mechanisms=("SCRAM-SHA-256",)), {}, ""),
         (Security(has_tls=True, mechanisms=("PLAIN",)), {}, ""),
         (Security(has_tls=True), {"ssl.client.auth": "required"}, ""),
         (Security(True, ("OAUTHBEARER",)), {}, ""),
-        (Security(True, ("OAUTHBEARER",)), UNSIGNED, "can sign in as any user, also as admin"),
+        (Security(True, ("OAUTHBEARER",)), UNSIGNED, "can authenticate as any user, also as admin"),
         (Security(True, ("OAUTHBEARER",)), UNSIGNED | {"ssl.client.auth": "required"}, "as admin"),
         (Security(True, ("PLAIN",)), UNSIGNED, ""),
     ],
 )
-def test_clients_from_other_machines_are_no_reason_to_warn_when_they_sign_in(
+def test_clients_from_other_machines_are_no_reason_to_warn_when_they_authenticate(
     security: Security, options: dict[str, str], warns: str
 ) -> None:
     cluster = ClusterFile("dev", host="192.0.2.5", options=options, security=security)

@@ -1,4 +1,4 @@
-"""The supervisor asks the coordinator about partitions, and asks again when no answer comes."""
+"""The supervisor asks the coordinator about partitions, and asks again when no response comes."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ def with_leader(leader: int) -> bytes:
     return r.encode_all([r.TopicCreated("orders", ORDERS), partition])
 
 
-async def asking(*answers: bytes | None) -> tuple[MetadataRequests, list[DescribeImage]]:
-    """Gets these answers, one after the other; None is a lost request."""
+async def asking(*responses: bytes | None) -> tuple[MetadataRequests, list[DescribeImage]]:
+    """Gets these responses, one after the other; None is a lost request."""
     asked: list[DescribeImage] = []
     loop = asyncio.get_running_loop()
     found: MetadataRequests
 
     def send(request: DescribeImage) -> None:
-        answer = answers[len(asked)]
+        response = responses[len(asked)]
         asked.append(request)
-        if answer is not None:
-            loop.call_soon(found.receive_image, request.request, [answer])
+        if response is not None:
+            loop.call_soon(found.receive_image, request.request, [response])
 
     found = MetadataRequests(send, loop)
     return found, asked

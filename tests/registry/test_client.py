@@ -1,4 +1,4 @@
-"""The client for any registry, against ours and against servers that answer wrongly."""
+"""The client for any registry, against ours and against servers that respond wrongly."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_requests_share_a_connection_and_survive_its_end() -> None:
         assert (raised.value.code, len(registry.connections)) == (40401, 2)
 
 
-def test_the_client_signs_in_over_tls_with_a_password_or_a_token(tmp_path: Path) -> None:
+def test_the_client_authenticates_over_tls_with_a_password_or_a_token(tmp_path: Path) -> None:
     authority = Authority()
     (tmp_path / "token").write_text("a.b.c\r\n")
     with running(showing(authority.issue())) as registry:
@@ -53,23 +53,23 @@ def test_a_wrong_url_is_refused_without_its_password(url: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("answer", "why"),
+    ("response", "why"),
     [
-        (http("200 OK", b"<html>"), "does not answer like a schema registry"),
-        (http("200 OK", b"[1]"), "does not answer like a schema registry"),
+        (http("200 OK", b"<html>"), "does not respond like a schema registry"),
+        (http("200 OK", b"[1]"), "does not respond like a schema registry"),
         (http("200 OK", b" " * 2000), "more than 1,000 bytes"),
         (http("502 Bad Gateway", b"<html>"), "HTTP status 502"),
         (http("500 X", b'{"error_code":50001,"message":"\\u001b[2J"}'), r"\\x1b\[2J"),
-        (b"SSH-2.0\r\n", "has not answered in HTTP"),
-        (b"", "has not answered in 0.05 s"),
+        (b"SSH-2.0\r\n", "has not responded in HTTP"),
+        (b"", "has not responded in 0.05 s"),
     ],
 )
-def test_a_wrong_answer_is_an_error_that_names_the_cause(
-    answer: bytes, why: str, monkeypatch: pytest.MonkeyPatch
+def test_a_wrong_response_is_an_error_that_names_the_cause(
+    response: bytes, why: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(module, "RESPONSE_BYTES_MAX", 1000)
-    with answering(answer) as client, pytest.raises(UsageError, match=why) as raised:
-        client.timeout_s, client.patience_s = 30 if answer else 0.05, 0
+    with answering(response) as client, pytest.raises(UsageError, match=why) as raised:
+        client.timeout_s, client.patience_s = 30 if response else 0.05, 0
         client.subjects()
     assert "secret" not in raised.value.what + raised.value.why
 

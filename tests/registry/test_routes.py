@@ -68,7 +68,9 @@ def ask() -> InMemory:
         pytest.param("GET /subjects/t/versions/1/referencedby", 40401, id="RP 12892"),
     ],
 )
-def test_a_request_without_a_body_gets_this_answer(ask: InMemory, line: str, expected: Any) -> None:
+def test_a_request_without_a_body_gets_this_response(
+    ask: InMemory, line: str, expected: Any
+) -> None:
     assert ask(line) == expected
 
 
@@ -86,8 +88,16 @@ def test_a_schema_is_found_by_id_version_guid_and_text(ask: InMemory) -> None:
 
 def test_new_fields_go_only_to_clients_that_accept_them_kp_435(ask: InMemory) -> None:
     assert ask("POST /subjects/s/versions", A) == {"id": 1}
-    answer = ask("POST /subjects/s/versions", A, is_new=True)
-    assert answer.keys() == {"id", "version", "guid", "subject", "schema", "schemaType", "deleted"}
+    response = ask("POST /subjects/s/versions", A, is_new=True)
+    assert response.keys() == {
+        "id",
+        "version",
+        "guid",
+        "subject",
+        "schema",
+        "schemaType",
+        "deleted",
+    }
 
 
 def test_a_schema_that_is_registered_twice_has_one_version_rp_16213_kp_442(ask: InMemory) -> None:
@@ -182,8 +192,8 @@ def test_each_level_accepts_its_changes(level: str, accepted: str) -> None:
 
 
 def test_a_verbose_check_gives_reasons_kp_454(ask: InMemory) -> None:
-    answer = ask("POST /compatibility/subjects/s/versions/1?verbose=true", record("a", "added"))
-    [reason] = answer["messages"]
+    response = ask("POST /compatibility/subjects/s/versions/1?verbose=true", record("a", "added"))
+    [reason] = response["messages"]
     assert "version 1" in reason and "added" in reason
     assert ask("POST /compatibility/subjects/t/versions/latest", A) == {"is_compatible": True}
     assert ask("POST /compatibility/subjects/s/versions/3", A) == 40402
@@ -299,13 +309,13 @@ def test_no_id_is_given_out_above_the_highest_that_a_record_can_name(ask: InMemo
 
 def test_the_format_resolved_writes_out_the_types_of_references(ask: InMemory) -> None:
     body = record("r:R", name="T", references=[{"name": "R", "subject": "s", "version": 1}])
-    answers = [
+    responses = [
         ask("POST /subjects/t/versions?format=resolved", body, is_new=True),
         ask("POST /subjects/t?format=resolved", body),
         ask("GET /schemas/ids/3?format=resolved"),
         ask("GET /subjects/t/versions/1?format=resolved"),
     ]
-    types = [json.loads(each["schema"])["fields"][0]["type"] for each in answers]
+    types = [json.loads(each["schema"])["fields"][0]["type"] for each in responses]
     assert types == [json.loads(A["schema"])] * 4
     assert json.loads(ask("GET /schemas/ids/3")["schema"])["fields"][0]["type"] == "R"
 
@@ -314,13 +324,13 @@ def test_the_format_resolved_writes_out_the_types_of_references(ask: InMemory) -
 def test_a_verbose_check_calls_an_invalid_schema_incompatible(ask: InMemory, path: str) -> None:
     line, invalid = f"POST /compatibility/subjects/{path}", record("a:Unknown")
     assert ask(line, invalid) == 42201
-    answer = ask(f"{line}?verbose=true", invalid)
-    assert answer["is_compatible"] is False and "Unknown" in answer["messages"][0]
+    response = ask(f"{line}?verbose=true", invalid)
+    assert response["is_compatible"] is False and "Unknown" in response["messages"][0]
 
 
 def test_each_reason_of_a_verbose_check_is_a_message(ask: InMemory) -> None:
-    answer = ask("POST /compatibility/subjects/s/versions?verbose=true", record("a", "c", "d"))
-    assert len(answer["messages"]) == 2
+    response = ask("POST /compatibility/subjects/s/versions?verbose=true", record("a", "c", "d"))
+    assert len(response["messages"]) == 2
 
 
 def test_a_schema_that_is_registered_again_replaces_its_soft_deleted_version(ask: InMemory) -> None:

@@ -22,24 +22,24 @@ LIST = b"GET /subjects HTTP/1.1\r\n\r\n"
 
 
 def talk(sent: bytes, check: server.Check | None = None) -> list[tuple[int, object]]:
-    """The status and the body of each answer; of an error, its code."""
+    """The status and the body of each response; of an error, its code."""
     ours, theirs = socket.socketpair()
     with ours, ThreadPoolExecutor(1) as pool, ours.makefile("rb") as stream:
         served = pool.submit(server.Server(InMemory(), None, check).talk, theirs)
         ours.sendall(sent)
         ours.shutdown(socket.SHUT_WR)
         served.result()
-        answers: list[tuple[int, object]] = []
+        responses: list[tuple[int, object]] = []
         is_open = True
         while is_open and (line := stream.readline()):
             status, headers = int(line.split()[1]), http.client.parse_headers(stream)
             is_open = headers["Connection"] != "close"
             body = None
-            if status != 100 and (answers or not sent.startswith(b"HEAD")):
+            if status != 100 and (responses or not sent.startswith(b"HEAD")):
                 assert headers["Content-Type"] == server.CONTENT_TYPE
                 body = json.loads(stream.read(int(headers["Content-Length"])))
-            answers.append((status, body["error_code"] if body and status >= 400 else body))
-        return answers
+            responses.append((status, body["error_code"] if body and status >= 400 else body))
+        return responses
 
 
 @pytest.mark.parametrize(

@@ -77,7 +77,7 @@ def test_random_keys_cause_few_requests_and_keep_no_value_from_being_decoded(
     assert decoder.decode(b"\0\0\0\0\1\x06tea") is not None
 
 
-def test_a_registry_that_does_not_answer_is_left_alone_for_a_while(
+def test_a_registry_that_does_not_respond_is_left_alone_for_a_while(
     registry: Registry, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now, asked = [0.0], itertools.count()

@@ -18,7 +18,7 @@ def cluster(has_tls: bool = False, *mechanisms: str) -> ClusterFile:
     return ClusterFile("dev", brokers=[BrokerEntry(1, 19092)], security=security)
 
 
-def test_clients_sign_in_as_admin_by_default(tmp_path: Path) -> None:
+def test_clients_authenticate_as_admin_by_default(tmp_path: Path) -> None:
     write_password(tmp_path / "security", "admin", "secret")
     found = client_settings(tmp_path, cluster(True, "OAUTHBEARER", "PLAIN"))
     assert found.librdkafka == {

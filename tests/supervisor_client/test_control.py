@@ -56,13 +56,13 @@ def test_the_coordinator_of_an_older_release_is_not_taken_for_a_broker(tmp_path:
     with zmq.Context() as context, context.socket(zmq.ROUTER) as supervisor:
         supervisor.bind(endpoint)
 
-        def answer() -> None:
+        def respond() -> None:
             identity, request = supervisor.recv_multipart()
             number = msgspec.msgpack.decode(request, type=control.NumberedRequest).number
-            answered = control.NumberedResponse(number, description)
-            supervisor.send_multipart([identity, msgspec.msgpack.encode(answered)])
+            response = control.NumberedResponse(number, description)
+            supervisor.send_multipart([identity, msgspec.msgpack.encode(response)])
 
-        thread = threading.Thread(target=answer)
+        thread = threading.Thread(target=respond)
         thread.start()
         with ControlClient(endpoint) as client:
             assert [state.id for state in client.states()] == [1, 2]

@@ -17,7 +17,7 @@ def target_of(name: str) -> Cluster:
         control, servers = connect(name), BusClient()
         image = read_image(servers, control.states())
         if image is None:
-            raise UsageError(f"no process of cluster {name} answers",
+            raise UsageError(f"no process of cluster {name} responds",
                              "its metadata comes from the coordinator or a broker",
                              f"kcluster status -c {name}")  # fmt: skip
 

@@ -1,4 +1,4 @@
-"""Makes a `ClusterSnapshot` of what is known about any Kafka cluster."""
+"""Makes a `ClusterSnapshot` from the collected state of any Kafka cluster."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def compose(
     of_brokers = [f"broker {b.id} is {b.state}" for b in brokers if b.state != "running"]
     of_brokers += [
         printable(
-            f"broker {b.id} at {address_text(b.host, b.port)} does not answer: {silent[b.id]}"
+            f"broker {b.id} at {address_text(b.host, b.port)} does not respond: {silent[b.id]}"
         )
         for b in brokers
         if b.id in silent

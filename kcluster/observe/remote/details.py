@@ -30,7 +30,7 @@ from kcluster.wire.messages.list_partition_reassignments import ListPartitionRea
 OF_CLUSTER: Final = "DESCRIBE on the cluster"
 
 SETTINGS_POLLS: Final = 30
-"""The settings of a topic are asked for once in so many polls of the metadata."""
+"""The settings of a topic are requested once in so many polls of the metadata."""
 TOPICS_PER_REQUEST: Final = 200
 
 SET_FOR_TOPIC: Final = 1
@@ -45,7 +45,8 @@ def sizes(state: ClusterState, channel: Channel) -> Operation[None]:
     check(response.error_code, OF_CLUSTER)
     if not response.results:
         # Up to version 2, and on Redpanda, this is the response to a user without the permission.
-        raise Refused(f"brokers name no directories: the user may lack the right {OF_CLUSTER}")
+        why = f"brokers name no directories: the user may lack the permission {OF_CLUSTER}"
+        raise Refused(why)
     # Redpanda lists tiered storage as a directory, which has the local records once more.
     local = [d for d in response.results if not (d.error_code or d.log_dir.startswith("remote://"))]
     totals: Counter[Partition] = Counter()

@@ -1,6 +1,6 @@
 """The queries about offsets, the lag of followers, rates and open transactions.
 
-Each round asks for the visible partitions, and for the next slice of all others. All brokers get
+Each round requests the visible partitions, and for the next slice of all others. All brokers get
 their requests for the same partitions at the same time, so that log end offsets can be compared.
 """
 
@@ -33,7 +33,7 @@ it stays 0 for a follower that is behind."""
 
 
 def slices(state: ClusterState) -> int:
-    """The number of rounds in which each partition is asked for once."""
+    """The number of rounds in which each partition is requested once."""
     return max(1, -(-len(state.partitions) // SLICE))
 
 

@@ -111,14 +111,14 @@ class Rounds:
 
     @property
     def is_complete(self) -> bool:
-        """Whether each part that is wanted has been asked for, at the brokers that respond."""
+        """Whether each part that is wanted has been requested, at the brokers that respond."""
         return not any(
             (job.is_wanted or job.is_awaited) and self._broker_for(job) is not None
             for job in self._jobs.values()
         )
 
     def want_all(self) -> None:
-        """Ask for everything at once, except for what was refused. A broker that does not
+        """Request everything at once, except for what was refused. A broker that does not
         respond is not waited for again."""
         for job in self._jobs.values():
             if not (job.part is PRESENCE and job.failures):
@@ -247,7 +247,7 @@ class Rounds:
         for other in self._jobs.values():
             is_away = other.broker is not None and self._broker_for(other) is None
             if is_away or (is_back and other.failures and other.part not in (METADATA, PRESENCE)):
-                # What has failed while a broker was away is asked as soon as that is back.
+                # What has failed while a broker was away is requested as soon as that is back.
                 other.failures = 0
                 self._want(other)
             elif other.part.name in wanted and other.failures < 2:

@@ -79,9 +79,9 @@ def check(code: int, permission: str) -> None:
         raise Refused(lacks(permission))
     if code:
         raise (Refused if code in REFUSALS else QueryFailed)(
-            f"the cluster answers {error_name(code)}"
+            f"the cluster responds with {error_name(code)}"
         )
 
 
 def lacks(permission: str) -> str:
-    return f"the user lacks the right {permission}"
+    return f"the user lacks the permission {permission}"

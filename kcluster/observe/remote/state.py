@@ -1,4 +1,4 @@
-"""What the responses of a cluster have said so far, and the events that their differences show."""
+"""Keeps what the responses of a cluster have said so far, and makes events of the changes."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Partition:
     """When `high_watermark` arrived."""
     records_per_s: float | None = None
     ends: dict[int, tuple[int, int]] = field(default_factory=dict)
-    """Each broker has its log end offset here, with the number of the round that asked for it."""
+    """Each broker has its log end offset here, with the number of the round that requested it."""
     lags: dict[int, int] = field(default_factory=dict)
     sizes: dict[int, int] = field(default_factory=dict)
     elr: list[int] = field(default_factory=list)
@@ -100,7 +100,7 @@ class ClusterState:
         self.is_doubted = False
         """Whether a broker has denied that it leads a partition, since the last Metadata."""
         self.wanted: set[str] = set()
-        """Parts that a response has made worth asking for at once."""
+        """Parts that a response has made worth requesting at once."""
         self.events: deque[ClusterEvent] = deque(maxlen=EVENTS_MAX)
         self.counts: Counter[str] = Counter()
 

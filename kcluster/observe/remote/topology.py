@@ -39,7 +39,7 @@ def metadata(state: ClusterState, channel: Channel) -> Operation[None]:
     response: MetadataResponse = yield from channel.send(_request(None), len(state.partitions) // 4)
     check(response.error_code, "DESCRIBE")
     if not response.brokers:
-        raise QueryFailed("a broker answers, but it lists no brokers")
+        raise QueryFailed("a broker responds, but it lists no brokers")
     missing = yield from _missing(state, channel, {each.name for each in response.topics})
     is_first = state.cluster_id is None
     state.cluster_id, state.forwarder = response.cluster_id or "", response.controller_id
@@ -209,9 +209,9 @@ def presence(state: ClusterState, channel: Channel) -> Operation[None]:
     if not broker.is_listed:
         return
     if silence and broker.responds:
-        state.note("broker", "BrokerSilent", f"does not answer: {silence}", broker=id)
+        state.note("broker", "BrokerSilent", f"does not respond: {silence}", broker=id)
     elif broker.silence and not silence:
-        state.note("broker", "BrokerAnswers", "answers again", broker=id)
+        state.note("broker", "BrokerAnswers", "responds again", broker=id)
     if bool(silence) != bool(broker.silence):
         state.change_all()
         state.wanted.add("controller")

@@ -74,7 +74,7 @@ class ExternalWatch:
         self._transport.close()
 
     def show(self, partitions: Collection[Key]) -> None:
-        """Name the partitions that the user sees. Their offsets are asked for in each round."""
+        """Name the partitions that the user sees. Their offsets are requested in each round."""
         self._rounds.state.visible = frozenset(itertools.islice(partitions, VISIBLE_MAX))
 
     def look(self) -> Update:
@@ -92,7 +92,7 @@ class ExternalWatch:
         return Update(snapshot, events)
 
     def snapshot(self) -> ClusterSnapshot:
-        """Ask for every part that was not refused, and wait for the responses or their timeouts.
+        """Request every part that was not refused, and wait for the responses or their timeouts.
 
         Raises UsageError when no broker responds."""
         if self._reported:
@@ -123,7 +123,7 @@ class ExternalWatch:
                 self._failure = error
             except (ApiError, RemoteProtocolError) as error:
                 # The request times out, and then counts as any other without a response.
-                what = f"{self.name} sends answers that kcluster cannot use"
+                what = f"{self.name} sends responses that kcluster cannot use"
                 self._failure = NotRunning(what, str(error))
 
     def _compose(self) -> ClusterSnapshot:
@@ -136,7 +136,7 @@ class ExternalWatch:
     def _outage(self) -> UsageError:
         if self._failure is not None:
             return self._failure.with_traceback(None)
-        what = f"no broker of {self.name} answers"
+        what = f"no broker of {self.name} responds"
         return NotRunning(what, self._rounds.outage)
 
 

@@ -279,15 +279,15 @@ def _warnings(cluster: ClusterFile, who: str) -> list[str]:
     warnings = []
     unsigned = "sasl.oauthbearer.unsigned.tokens.enable"
     if "OAUTHBEARER" in security.mechanisms and cluster.options.get(unsigned) == "true":
-        warnings.append(f"{who} can sign in as any user, also as admin: {unsigned} is true")
+        warnings.append(f"{who} can authenticate as any user, also as admin: {unsigned} is true")
     readable = [name for name in ("PLAIN", "OAUTHBEARER") if name in security.mechanisms]
     if readable and not security.has_tls:
         warnings.append(
-            f"without --tls, the network can read what clients sign in with by {readable[0]}"
+            f"without --tls, the network can read credentials that are sent with {readable[0]}"
         )
     if cluster.registry_port and not security.has_tls:
         warnings.append(
-            "without --tls, the network can read what clients of the registry sign in with"
+            "without --tls, the network can read the credentials of the registry's clients"
         )
     return warnings
 

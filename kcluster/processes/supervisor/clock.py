@@ -66,7 +66,7 @@ class ClockCommands:
             if is_silent or await self._send_until_confirmed([COORDINATOR], ahead_ms, deadline):
                 raise UsageError(
                     "the clock may not have been moved",
-                    f"the coordinator has not answered; it is {coordinator.state}",
+                    f"the coordinator has not responded; it is {coordinator.state}",
                     f"kcluster status -c {name}",
                 )
             running = [

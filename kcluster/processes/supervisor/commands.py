@@ -355,7 +355,7 @@ class Commands:
         held = await supervisor.metadata.replicas_of(command.ids, now_ms() + command.timeout_ms)
         if held is None or held:
             named = ", ".join(map(str, command.ids))
-            why = "the coordinator does not answer"
+            why = "the coordinator does not respond"
             if held:
                 why = f"it still has a replica of {held[0]}"
             raise UsageError(f"broker {named} cannot be removed", why, self._hint("status"))

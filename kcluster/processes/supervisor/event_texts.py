@@ -202,7 +202,7 @@ def describe(trace: t.Trace) -> tuple[str, str] | None:
             return "reader", f"{who} begins to read {what}"
         case t.SignInFailed(user, address, mechanism, cause):
             who = f"{user} from {address}" if user else f"a client from {address}"
-            how = f"sign in with {mechanism}" if mechanism else "connect"
+            how = f"authenticate with {mechanism}" if mechanism else "connect"
             return "access", f"{who} could not {how}: {cause}"
         case t.Denied(_, user, operation, resource, name, cause):
             what = f"{resource.lower().replace('_', ' ')} {name}"

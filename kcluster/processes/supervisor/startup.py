@@ -254,7 +254,7 @@ def _security(up: c.Up, cluster: ClusterFile) -> Security:
         raise InvalidInput(
             f"--transport tcp cannot be used with {option('auth')} or {option('acls')}",
             "every user of this machine could connect to the ports between the cluster's processes,"
-            " where nobody has to sign in",
+            " where nobody has to authenticate",
             f"kcluster up -c {up.name} --transport ipc",
         )
     return wanted

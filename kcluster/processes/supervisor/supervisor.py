@@ -110,7 +110,7 @@ class Supervisor:
         self._power_losses: dict[int, asyncio.Task[None]] = {}
         self._resumes: dict[int, asyncio.TimerHandle] = {}
         self.waiting = Waiting(loop)
-        self.metadata = MetadataRequests(lambda asked: self.send([COORDINATOR], asked), loop)
+        self.metadata = MetadataRequests(lambda request: self.send([COORDINATOR], request), loop)
         self.journal = Journal(workdir.directory / "logs", workdir.cluster.first_id)
         self.on_events: Callable[[Sequence[ClusterEvent]], None] = lambda events: None
         self.recorder = EventRecorder(self.journal.next_seq, self._keep)

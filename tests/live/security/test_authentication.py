@@ -172,7 +172,10 @@ def test_adding_a_name_that_scram_refuses_gives_a_warning(guarded: LiveCluster) 
 def test_failures_are_events_without_the_password(guarded: LiveCluster) -> None:
     assert not signs_in(guarded, "mallory", "hunter2")
     shown = ok("events", "-c", "sign-in", "--lines", "100")
-    assert "mallory from 127.0.0.1 could not sign in with SCRAM-SHA-256: there is no such" in shown
+    assert (
+        "mallory from 127.0.0.1 could not authenticate with SCRAM-SHA-256: there is no such"
+        in shown
+    )
     assert "hunter2" not in shown
 
 

@@ -33,9 +33,9 @@ def batch(offset: int, key: bytes, value: bytes | None) -> bytes:
     return bytes(build_batch([Record(value, key, timestamp=1)], base_offset=offset, leader_epoch=0))
 
 
-@pytest.mark.parametrize(("missing", "questions"), [(0, 1), (10, 1 + RECHECKS)])
+@pytest.mark.parametrize(("missing", "requests"), [(0, 1), (10, 1 + RECHECKS)])
 def test_brokers_are_asked_once_and_again_only_when_something_seems_damaged(
-    tmp_path: Path, missing: int, questions: int
+    tmp_path: Path, missing: int, requests: int
 ) -> None:
     image = ClusterImage()
     image.replay(TopicCreated("orders", TOPIC_ID))
@@ -52,7 +52,7 @@ def test_brokers_are_asked_once_and_again_only_when_something_seems_damaged(
         return {}
 
     report = verify(Cluster("test", tmp_path, [1], image, replica_states))
-    assert len(asked) == questions
+    assert len(asked) == requests
     assert report.partitions == report.replicas == 20
     assert [each.partition for each in report.damage if each.topic] == list(range(1, missing))
 

@@ -1,4 +1,4 @@
-"""What `ExternalWatch` makes of the answers of a made-up cluster."""
+"""What `ExternalWatch` makes of the responses of a made-up cluster."""
 
 from __future__ import annotations
 
@@ -64,11 +64,11 @@ def test_refused_parts_are_named_and_not_asked_for_again_soon() -> None:
     kafka.run(watch, 120)
     found = watch.snapshot()
     assert external(found).unknown == {
-        "controller": "the user lacks the right DESCRIBE on the cluster",
-        "groups": "the user lacks the right DESCRIBE on 1 group",
-        "reassignments": "the user lacks the right DESCRIBE on the cluster",
-        "settings": "the user lacks the right DESCRIBE_CONFIGS on 1 topic",
-        "sizes": "the user lacks the right DESCRIBE on the cluster",
+        "controller": "the user lacks the permission DESCRIBE on the cluster",
+        "groups": "the user lacks the permission DESCRIBE on 1 group",
+        "reassignments": "the user lacks the permission DESCRIBE on the cluster",
+        "settings": "the user lacks the permission DESCRIBE_CONFIGS on 1 topic",
+        "sizes": "the user lacks the permission DESCRIBE on the cluster",
     }
     assert {kafka.count(api) for api in apis} == {1} and kafka.count("DescribeLogDirs") == 3
     assert found.brokers[0].size is None and found.partitions[0].leader_replica.size is None
@@ -122,15 +122,15 @@ def test_redpanda_has_no_isr_no_follower_lag_and_no_remote_sizes() -> None:
     assert sum(api == "ListOffsets" and r.replica_id == -2 for _, api, r in kafka.requests) <= 3
 
 
-def test_an_answer_without_directories_is_a_refusal_and_not_a_size_of_zero() -> None:
+def test_a_response_without_directories_is_a_refusal_and_not_a_size_of_zero() -> None:
     kafka = MadeUpKafka()
     kafka.directories = []
     found = kafka.watch().snapshot()
-    assert "may lack the right" in external(found).unknown["sizes"]
+    assert "may lack the permission" in external(found).unknown["sizes"]
     assert {each.size for each in found.brokers} == {None}
 
 
-def test_a_request_that_is_never_answered_holds_up_nothing_else() -> None:
+def test_a_request_that_gets_no_response_holds_up_nothing_else() -> None:
     kafka = MadeUpKafka()
     kafka.ignored = {"DescribeLogDirs"}
     kafka.log(0).records_per_s = 50
@@ -232,13 +232,13 @@ def test_the_failure_of_the_bootstrap_broker_holds_up_nothing(fault: str) -> Non
         assert kafka.now_ms - began_ms <= 1_010
     found = kafka.run(watch, 10).snapshot
     assert found.health == "degraded" and found.partition("new", 0) is not None
-    assert found.problems[0].startswith("broker 1 at kafka-1:9092 does not answer: ")
+    assert found.problems[0].startswith("broker 1 at kafka-1:9092 does not respond: ")
     # The last rate of the silent leader would look as if records still arrived.
     assert external(found).records_per_s["t0"].keys() == {1, 2}
     assert external(found).records_per_s["t0"][1] == pytest.approx(10, abs=1)
     getattr(kafka, fault).clear()
     update = kafka.run(watch, 35)
-    assert told(update) == ["BrokerAnswers broker 1: answers again"]
+    assert told(update) == ["BrokerAnswers broker 1: responds again"]
     assert update.snapshot.is_healthy and not external(update.snapshot).unknown
 
 
@@ -250,8 +250,8 @@ def test_it_outlasts_the_failure_of_all_brokers() -> None:
     kafka.dead = {1, 2, 3}
     found = [next(snapshots) for _ in range(60)][-1]
     assert found.health == "unavailable" and not found.brokers
-    assert found.problems == ["no broker of made-up answers: it refused the connection"]
-    with pytest.raises(UsageError, match="no broker of made-up answers"):
+    assert found.problems == ["no broker of made-up responds: it refused the connection"]
+    with pytest.raises(UsageError, match="no broker of made-up responds"):
         watch.look()
     kafka.dead = {1, 2}
     back = external([next(snapshots) for _ in range(3)][-1])

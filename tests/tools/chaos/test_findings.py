@@ -144,7 +144,7 @@ def test_a_loss_names_the_faults_that_kept_the_records_from_the_new_leader() -> 
     assert "ended at offset 800 (disk 3 delays writes; broker 3 paused);" in finding.causes[0]
 
 
-def test_all_faults_that_may_have_held_up_an_answer_are_named() -> None:
+def test_all_faults_that_may_have_held_up_a_response_are_named() -> None:
     case = Case()
     case.verdict.add("duplicate", "", Place(0, 300, (), 5_000, 290))
     [finding] = case.find(
@@ -209,14 +209,14 @@ def test_a_repeated_record_is_explained_by_the_settings_of_the_producer() -> Non
     for offset, first_copy in ((812, 811), (300, 290)):
         case.verdict.add("duplicate", "", Place(0, offset, (), 5_100, first_copy))
     assert [finding.causes[0] for finding in case.find()] == [
-        "the producer is not idempotent, and sent them again because the first answer was late",
+        "the producer is not idempotent, and sent them again because the first response was late",
         "the producer is not idempotent, and sent them again when broker 3 led (epoch 0 to 1)",
     ]
     case.producer = ALL
     assert all(finding.causes == [UNKNOWN] for finding in case.find())
 
 
-def test_a_repeated_record_is_explained_by_the_fault_that_held_up_the_answer() -> None:
+def test_a_repeated_record_is_explained_by_the_fault_that_held_up_the_response() -> None:
     case = Case()
     case.verdict.add("duplicate", "", Place(0, 300, (), 50_000, 290))
     faults = [

@@ -58,10 +58,10 @@ def test_other_files_in_the_directory_are_ignored(tmp_path: Path) -> None:
 
 
 class Broker:
-    """Answers Fetch requests with `answers` in order, and repeats the last one."""
+    """Responds to Fetch requests with `responses` in order, and repeats the last one."""
 
-    def __init__(self, *answers: PartitionData | None) -> None:
-        self._answers = list(answers)
+    def __init__(self, *responses: PartitionData | None) -> None:
+        self._responses = list(responses)
         self.offsets: list[int] = []
 
     def do(self, operation: Operation[Any]) -> Any:
@@ -74,11 +74,11 @@ class Broker:
 
     def _respond(self, request: Any) -> FetchResponse | None:
         self.offsets.append(request.topics[0].partitions[0].fetch_offset)
-        answer = self._answers.pop(0) if len(self._answers) > 1 else self._answers[0]
-        if answer is None:
+        response = self._responses.pop(0) if len(self._responses) > 1 else self._responses[0]
+        if response is None:
             return None
         return FetchResponse(
-            responses=[FetchableTopicResponse(topic=TP.topic, partitions=[answer])]
+            responses=[FetchableTopicResponse(topic=TP.topic, partitions=[response])]
         )
 
 

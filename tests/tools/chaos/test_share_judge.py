@@ -31,7 +31,7 @@ class History(Deliveries):
 
     def deliver(self, offset: int, count: int, fetch: int | None = None) -> None:
         self.delivered(0, range(offset, offset + 1), count, fetch or self.fetching([0]))
-        self.answered([0])
+        self.responded([0])
 
     def accept(self, offset: int) -> None:
         self.accepting(0, offset)

@@ -82,7 +82,7 @@ def test_records_are_acknowledged_by_the_commit(monkeypatch: pytest.MonkeyPatch)
         (ProducerFailed(ErrorCode.REQUEST_TIMED_OUT), {}, UNKNOWN),
         (OSError(), {}, UNKNOWN),
     ],
-    ids=["aborted", "on purpose", "fenced by its successor", "commit without an answer", "broke"],
+    ids=["aborted", "on purpose", "fenced by its successor", "commit without a response", "broke"],
 )
 def test_records_are_not_acknowledged_without_a_commit(
     monkeypatch: pytest.MonkeyPatch,

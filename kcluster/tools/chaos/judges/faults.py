@@ -1,4 +1,4 @@
-"""What was broken during a load, from the journal of its cluster."""
+"""Reads from the journal of a cluster which faults were active during a load."""
 
 from __future__ import annotations
 

@@ -6,7 +6,7 @@
 
 A record that was acknowledged at an offset is lost when a broker becomes leader whose log ends at
 or before this offset. So the first such election after the acknowledgement is the cause. The second
-copy of a record is written after a change of the leader, too, or when the first answer is late.
+copy of a record is written after a change of the leader, too, or when the first response is late.
 """
 
 from __future__ import annotations
@@ -43,8 +43,8 @@ MAY_FOLLOW: Final = frozenset(
 ).union(OF_SHARE_GROUPS)
 """Anomalies that an unclean election can cause: a shorter log replaces a longer one."""
 
-ANSWER_MS: Final = 15_000
-"""A fault may have held up an answer if it ended less than this before the record was acknowledged.
+RESPONSE_MS: Final = 15_000
+"""A fault may have held up a response if it ended less than this before the acknowledgement.
 Producers wait for about so long before they send a record again."""
 
 LATE_MS: Final = 200
@@ -99,7 +99,7 @@ class Finding(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class ProducerGuarantees:
-    """The settings that decide what may happen to its records."""
+    """These settings of a producer decide what may happen to its records."""
 
     acks: int
     is_idempotent: bool
@@ -114,7 +114,7 @@ def find(
     clock: Clock,
     faults: Sequence[Fault] = (),
 ) -> list[Finding]:
-    """What the verdict has found, most records first. `events` is the journal, and empty if it
+    """Return the findings, those with most records first. `events` is the journal, and empty if it
     cannot be read. `begun_ms`: the beginning of the load by the wall clock. `faults` has what was
     broken during the load."""
     partitions = {partition for _, partition, _ in verdict.runs if partition >= 0}
@@ -278,8 +278,8 @@ class _Causes:
                     f"{why}, and sent them again when broker {begun.leader} led {_epochs(begun)}"
                 )
                 return _Cause((first, *begun.causes), is_event=True)
-        late = f"{why}, and sent them again because the first answer was late"
-        fault = _named(self._active(run.at_ms - ANSWER_MS, run.at_ms))
+        late = f"{why}, and sent them again because the first response was late"
+        fault = _named(self._active(run.at_ms - RESPONSE_MS, run.at_ms))
         return _Cause((late, fault) if fault else (late,))
 
     def _active(self, from_ms: int, to_ms: int) -> Iterator[Fault]:

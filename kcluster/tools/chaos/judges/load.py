@@ -56,7 +56,7 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True)
 class PartitionEnd:
-    """State of a partition after the writing. Offsets are -1 if no broker answered."""
+    """The state of a partition after the writing. Offsets are -1 if no broker responded."""
 
     leader: int = -1
     replicas: list[int] = field(default_factory=list)

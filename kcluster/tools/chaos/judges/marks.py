@@ -1,4 +1,4 @@
-"""What the time line of a load marks: elections, changes of ISRs, and anomalies."""
+"""Collects the marks on the time line of a load: elections, changes of ISRs, and anomalies."""
 
 from __future__ import annotations
 

@@ -87,6 +87,6 @@ def _outcome(own: PartitionDeliveries, log: Log, index: int, limit: int) -> str 
     count = own.counts[index]
     if count >= limit:
         return "archived"
-    if count + own.unanswered < limit:
+    if count + own.without_response < limit:
         return None
     return "probably_archived" if count and is_always_released(log.tokens[index]) else "unexplained"

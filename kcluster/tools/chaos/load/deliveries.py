@@ -1,4 +1,4 @@
-"""What the members of a share group have seen, in 11 bytes for each offset.
+"""Stores what the members of a share group have seen, in 11 bytes for each offset.
 
 Fetches and confirmations get rising numbers, their *moments*. A fetch gets its number before it is
 sent, and a confirmation after it has arrived. So a fetch with a higher number was certainly sent
@@ -30,7 +30,7 @@ class PartitionDeliveries:
         self.came_again = bytearray()
         """1 if a fetch has returned the record, and was sent after that moment or with the
         acceptance."""
-        self.unanswered = 0
+        self.without_response = 0
         """The number of fetches without a response. Each may have used up one delivery of any
         record."""
 
@@ -54,15 +54,15 @@ class Deliveries:
         """A member is about to send a fetch for these partitions. Returns its moment."""
         with self._lock:
             for partition in partitions:
-                self.partitions[partition].unanswered += 1
+                self.partitions[partition].without_response += 1
             self._moment += 1
             return self._moment
 
-    def answered(self, partitions: Iterable[int]) -> None:
+    def responded(self, partitions: Iterable[int]) -> None:
         """The response to a fetch for these partitions has arrived."""
         with self._lock:
             for partition in partitions:
-                self.partitions[partition].unanswered -= 1
+                self.partitions[partition].without_response -= 1
 
     def delivered(
         self, partition: int, offsets: range, count: int, fetch: int, accepted: Sequence[range] = ()

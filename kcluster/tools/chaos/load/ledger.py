@@ -73,7 +73,7 @@ class Meter:
         self.acknowledged = 0
         self.failed = 0
         self.unknown = 0
-        """Records that were given up without an answer. Records in flight are not included."""
+        """Records that were given up without a response. Records in flight are not included."""
         self.polled = 0
         self.errors: dict[str, int] = {}
         """Number of records that were not acknowledged, by error."""

@@ -263,12 +263,14 @@ class Load:
             if states and not behind:
                 return
             if time.monotonic() > deadline:
-                self.notes += behind or ["no broker answered a request for the topic's metadata"]
+                self.notes += behind or [
+                    "no broker responded to a request for the topic's metadata"
+                ]
                 return
             time.sleep(AGAIN_S)
 
     def _update_ends(self, admin: Admin) -> None:
-        """Update leaders, ISRs, log starts and high watermarks, as far as brokers answer."""
+        """Update leaders, ISRs, log starts and high watermarks, as far as brokers respond."""
         states = self._topic.states(admin)[: len(self._ends)]
         found = self._topic.offsets(admin, states)
         for state in states:

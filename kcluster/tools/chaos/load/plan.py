@@ -1,4 +1,4 @@
-"""What a load shall do. This module imports little, so that the TUI can start a load at once."""
+"""Holds the settings of a load. This module imports little, so that the TUI starts one at once."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """A reader thread of a load that is a member of a share group.
 
 It runs the state machine of `ShareConsumer` itself, because the judge has to know when each fetch
-was sent and whether it was answered. A `poll` can return the records of an earlier poll's fetch.
+was sent and whether it had a response. A `poll` can return the records of an earlier poll's fetch.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ class ShareReader(Reader):
         moment = self._deliveries.fetching(checked)
 
         def note_response(acquisitions: list[Acquisition]) -> None:
-            self._deliveries.answered(checked)
+            self._deliveries.responded(checked)
             for partition, offsets, delivery_count, accepted in acquisitions:
                 if partition in checked:
                     self._deliveries.delivered(partition, offsets, delivery_count, moment, accepted)

@@ -44,7 +44,7 @@ class Topic:
         except ApiError as error:
             if error.code is not ErrorCode.REQUEST_TIMED_OUT:
                 raise
-            what = f"no broker answered in {METADATA_MS // 1000} s"
+            what = f"no broker responded in {METADATA_MS // 1000} s"
             raise NotRunning(what, "they are down or overloaded", "kcluster status") from None
         [topic] = described.topics
         if topic.error_code == ErrorCode.NONE:

@@ -1,4 +1,4 @@
-"""How long a load was without service: its writers or its readers waited in vain.
+"""Measures how long the writers or the readers of a load waited without service.
 
 A writer waits from the moment when it has sent a record, or from the last acknowledgement of its
 partition if that came later, until the next acknowledgement. A reader waits while records that were
