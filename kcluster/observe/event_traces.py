@@ -124,10 +124,5 @@ def _fields_of_earlier_releases(event: ClusterEvent) -> dict[str, bool]:
         case "Died", {"how": str(how)}:
             return {"is_commanded": how.endswith(" by command")}
         case "FaultSet", {"effect": str(effect)}:
-            return {"is_slow_disk": describes_slow_disk(effect)}
+            return {"is_slow_disk": "delays " in effect}
     return {}
-
-
-def describes_slow_disk(effect: str) -> bool:
-    """Whether the stored text of a disk's fault says that writes are delayed."""
-    return "delays " in effect

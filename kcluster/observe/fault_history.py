@@ -16,7 +16,6 @@ from kcluster.observe.event_traces import (
     FaultHealed,
     FaultSet,
     Started,
-    describes_slow_disk,
 )
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.faults import DiskFault, LinkFault, parse_disks, parse_link
@@ -67,7 +66,7 @@ class FaultHistory:
             self._describe(span)
             for span in self._spans
             if (span.ended is None or until.at_ms - span.ended.at_ms <= within_ms)
-            and holds_up(span.fault, span.trace, one, other)
+            and holds_up(span.fault, one, other, is_slow_disk=span.trace.is_slow_disk)
         )
 
     def of_disk(self, id: int, at: ClusterEvent) -> list[str]:
@@ -86,14 +85,12 @@ class FaultHistory:
         return f"{text} from {begin} to {self._clock(span.ended.at_ms)}"
 
 
-def holds_up(fault: LinkFault | DiskFault, effect: FaultSet | str, one: int, other: int) -> bool:
+def holds_up(fault: LinkFault | DiskFault, one: int, other: int, *, is_slow_disk: bool) -> bool:
     """Whether the fault is of the link between two processes, or slows the disk of the first one.
-    A process writes with its only thread, so a slow disk delays its messages. `effect` is the event
-    that began the fault, or its text from a report of the checker, which stores nothing else."""
+    A process writes with its only thread, so a slow disk delays its messages."""
     if isinstance(fault, LinkFault):
         return fault.affects(one, other) or fault.affects(other, one)
-    is_slow = describes_slow_disk(effect) if isinstance(effect, str) else effect.is_slow_disk
-    return is_slow and fault.is_for(one)
+    return is_slow_disk and fault.is_for(one)
 
 
 def parse_fault(kind: str, target: str) -> LinkFault | DiskFault | None:

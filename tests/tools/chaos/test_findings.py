@@ -137,7 +137,8 @@ def test_a_loss_names_the_faults_that_kept_the_records_from_the_new_leader() -> 
     [finding] = case.find(
         fault("link 1-3", "ended earlier", 1_000, 2_000),
         fault("link 2-3", "is between others", 4_000, None),
-        fault("disk 3", "delays writes", 4_000, None),
+        fault("disk 3", "delays nothing", 4_000, None),
+        Fault("disk 3", "delays writes", 4_000, None, 1, "disk", "3", is_slow_disk=True),
         fault("broker 2", "paused", 4_000, 4_995),
         fault("broker 3", "paused", 4_000, 4_995),
     )

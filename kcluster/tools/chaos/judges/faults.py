@@ -42,6 +42,8 @@ class Fault(msgspec.Struct, frozen=True):
     not store this and `target`."""
     target: str = ""
     """The id of a broker, "coordinator", or the target of a `kcluster fault`, such as 1-2."""
+    is_slow_disk: bool = False
+    """Whether the fault delays the writes of a disk."""
 
 
 def faults_during(
@@ -53,8 +55,16 @@ def faults_during(
     open_: dict[object, Fault] = {}
     found: list[Fault] = []
 
-    def begin(key: tuple[str, int], subject: str, text: str, kind: str, target: str = "") -> None:
-        open_.setdefault(key, Fault(subject, text, event.at_ms - begun_ms, None, 1, kind, target))
+    def begin(
+        key: tuple[str, int],
+        subject: str,
+        text: str,
+        kind: str,
+        target: str = "",
+        is_slow_disk: bool = False,
+    ) -> None:
+        begin_ms = event.at_ms - begun_ms
+        open_.setdefault(key, Fault(subject, text, begin_ms, None, 1, kind, target, is_slow_disk))
 
     def end(*key: object) -> None:
         fault = open_.pop(key, None)
@@ -78,8 +88,8 @@ def faults_during(
                 begin(("paused", id), name, "paused", "paused", process)
             case e.Resumed():
                 end("paused", id)
-            case e.FaultSet(number, kind, target, effect):
-                begin(("fault", number), f"{kind} {target}", effect, kind, target)
+            case e.FaultSet(number, kind, target, effect, is_slow_disk):
+                begin(("fault", number), f"{kind} {target}", effect, kind, target, is_slow_disk)
             case e.FaultHealed(number) | e.FaultEnded(number):
                 end("fault", number)
             case ClockAdvanced():

@@ -125,6 +125,7 @@ def find(
     found = []
     for (name, partition, brokers), runs in verdict.runs.items():
         tp = TopicPartition(topic, partition)
+        # `Warned` has no field for a partition, and each of these texts begins with its name.
         own = [each for each in damages if each.text.startswith((f"{tp} ", f"{tp}:"))]
         causes = _Causes(producer, restores, own, histories.get(tp), begun_ms, faults)
         for run, cause in _joined((run, causes.of(name, brokers, run)) for run in runs):
@@ -254,7 +255,9 @@ class _Causes:
         for fault in self._active(min(run.at_ms, elected_ms), max(run.last_ms, elected_ms)):
             if part := parse_fault(fault.kind, fault.target):
                 pairs = (begun.leader, old), (old, COORDINATOR)
-                is_cause = any(holds_up(part, fault.text, *pair) for pair in pairs)
+                is_cause = any(
+                    holds_up(part, *pair, is_slow_disk=fault.is_slow_disk) for pair in pairs
+                )
             else:
                 is_cause = fault.kind in ("down", "paused") and fault.target == str(begun.leader)
             if is_cause and not any(_named([fault]) in cause for cause in begun.causes):
