@@ -80,7 +80,7 @@ class Chaos:
         `wait` does, so that a loop does not wait for faults that cannot come."""
         from kcluster.observe.fault_history import count_struck  # noqa: PLC0415 - rarely needed
         from kcluster.processes.datadir.journal import read_events  # noqa: PLC0415
-        from kcluster.processes.datadir.workdir import locate  # noqa: PLC0415
+        from kcluster.supervisor_client.find import locate  # noqa: PLC0415
 
         if not self._thread.is_alive():
             return int(self.wait()["faults_struck"])

@@ -13,19 +13,21 @@ from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.check_machine import OK, WARNING, WRONG, Finding
 from kcluster.processes.datadir import certificates
-from kcluster.processes.datadir.workdir import (  # fmt: skip
-    ClusterFile,
-    holder,
-    is_locked,
-    list_clusters,
-    locate,
-    process_name,
-    read_cluster,
-)
+from kcluster.processes.datadir.workdir import is_locked, process_name
 from kcluster.processes.network.listeners import broker_port_problem, check_hosts
 from kcluster.processes.network.sockets import left_by_older_versions
 from kcluster.supervisor_client.control import BusClient
-from kcluster.supervisor_client.find import connect, data_missing, is_data_missing, security_dir
+from kcluster.supervisor_client.find import (
+    ClusterFile,
+    connect,
+    data_missing,
+    holder,
+    is_data_missing,
+    list_clusters,
+    locate,
+    read_cluster,
+    security_dir,
+)
 
 
 def check_cluster(name: str) -> Iterator[Finding]:

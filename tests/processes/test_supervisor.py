@@ -16,11 +16,11 @@ import pytest
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
-from kcluster.processes.datadir.workdir import holder, read_cluster
 from kcluster.processes.launch import Launch
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.supervisor import Supervisor
 from kcluster.processes.supervisor.waiting import Waiting
+from kcluster.supervisor_client.find import holder, read_cluster
 from kcluster.wire.bus import control as c
 from kcluster.world.synced_sizes import SyncedSizes
 from tests.support.processes.toy_clusters import ToyCluster, is_alive, misbehave, wait_until

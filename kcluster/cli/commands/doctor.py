@@ -32,7 +32,7 @@ def doctor(
     """
     from kcluster.processes.check_cluster import check_cluster
     from kcluster.processes.check_machine import OK, WARNING, WRONG, check_machine
-    from kcluster.processes.datadir.workdir import data_home, locate
+    from kcluster.supervisor_client.find import data_home, locate
 
     locate(cluster)  # raises UsageError for an invalid name before anything is printed
     findings: list[Finding] = []

@@ -69,9 +69,8 @@ def env(
     kcluster env --shell fish | source         # fish
     kcluster env --user alice --for java > client.properties
     """
-    from kcluster.processes.datadir.workdir import data_home, locate
     from kcluster.supervisor_client.client_settings import UnknownPassword, client_settings
-    from kcluster.supervisor_client.find import running_cluster
+    from kcluster.supervisor_client.find import data_home, locate, running_cluster
 
     try:
         settings = client_settings(locate(cluster).absolute(), running_cluster(cluster), user)

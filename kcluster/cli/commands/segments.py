@@ -58,8 +58,7 @@ def segments(
     kcluster segments -o wide                  # with file names for kcluster dump-segment
     """
     from kcluster.observe.files.segments import read_clock, read_segments
-    from kcluster.processes.datadir.workdir import holder
-    from kcluster.supervisor_client.find import recorded_cluster
+    from kcluster.supervisor_client.find import holder, recorded_cluster
 
     directory, cluster_file = recorded_cluster(cluster)
     known_ids = [each.id for each in cluster_file.brokers]

@@ -244,7 +244,7 @@ def _why_group(group: str, cluster: str, since_ms: int, output_format: WhyFormat
 def _refuse_group(name: str, cluster: str) -> None:
     """Raises UsageError when `name`, which names no partition, is that of a group."""
     from kcluster.processes.datadir.journal import stored_groups
-    from kcluster.processes.datadir.workdir import locate
+    from kcluster.supervisor_client.find import locate
 
     if name in stored_groups(locate(cluster) / "logs"):
         raise InvalidInput(

@@ -171,7 +171,7 @@ def _clusters() -> Candidates:
 
 
 def _brokers(cluster: str) -> Candidates:
-    from kcluster.processes.datadir.workdir import locate, read_cluster
+    from kcluster.supervisor_client.find import locate, read_cluster
 
     known = read_cluster(locate(cluster))
     for broker in known.brokers if known is not None else []:
@@ -195,7 +195,7 @@ def _snapshots(cluster: str) -> Candidates:
 def _groups(cluster: str, current: str) -> Candidates:
     """The groups that the stored events name, each as group:NAME."""
     from kcluster.processes.datadir.journal import stored_groups
-    from kcluster.processes.datadir.workdir import locate
+    from kcluster.supervisor_client.find import locate
 
     if "group:".startswith(current[: len("group:")]):
         names = stored_groups(locate(cluster) / "logs")
@@ -207,7 +207,7 @@ def _topics(cluster: str, current: str, *, only_partitions: bool) -> Candidates:
 
     Partitions follow when the name of a topic is complete, or with `only_partitions`.
     """
-    from kcluster.processes.datadir.workdir import locate
+    from kcluster.supervisor_client.find import locate
 
     brokers = locate(cluster).glob("broker-*")
     partitions = sorted({tp for directory in brokers for tp in _partitions(directory)})

@@ -31,7 +31,7 @@ from kcluster.processes.datadir.links import InUse, forget_link, record_link, re
 from kcluster.processes.datadir.small_files import replace_file, write_secret
 from kcluster.processes.datadir.snapshot_files import PASSWORDS, SNAPSHOTS, tidy
 from kcluster.processes.datadir.temporary import remove_left_over_data
-from kcluster.processes.network.broker_ports import FIRST_PORT, BrokerPorts
+from kcluster.processes.network.broker_ports import BrokerPorts
 from kcluster.processes.network.registry_port import RegistryPort, is_free
 from kcluster.processes.network.sockets import (
     SocketDirectory,
@@ -48,7 +48,6 @@ from kcluster.supervisor_client.find import (
     holder,
     is_data_missing,
     is_same_place,
-    list_clusters,
     locate,
     read_cluster,
     refuse_saved,
@@ -59,20 +58,6 @@ from kcluster.supervisor_client.wording import command
 from kcluster.wire.security import Security
 from kcluster.world import platform
 from kcluster.world.disk import delete_tree
-
-__all__ = [
-    "FIRST_PORT",
-    "BrokerEntry",
-    "ClusterFile",
-    "Workdir",
-    "check_name",
-    "data_home",
-    "holder",
-    "list_clusters",
-    "locate",
-    "process_name",
-    "read_cluster",
-]
 
 INCARNATION_BLOCK = 100
 """This many incarnation numbers are reserved in cluster.json at once, so that most starts of a

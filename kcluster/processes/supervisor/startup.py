@@ -26,14 +26,7 @@ from kcluster.errors import InvalidInput, UsageError
 from kcluster.processes.datadir import certificates
 from kcluster.processes.datadir.links import InUse
 from kcluster.processes.datadir.small_files import open_log
-from kcluster.processes.datadir.workdir import (
-    ClusterFile,
-    Workdir,
-    holder,
-    locate,
-    process_name,
-    read_cluster,
-)
+from kcluster.processes.datadir.workdir import Workdir, process_name
 from kcluster.processes.inherited import close_input_and_output
 from kcluster.processes.network.listeners import apply_listener_options, checked_listeners, notes
 from kcluster.processes.supervisor.commands import Commands
@@ -43,6 +36,7 @@ from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.spawner import Spawner
 from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
 from kcluster.supervisor_client.control import ControlClient
+from kcluster.supervisor_client.find import ClusterFile, holder, locate, read_cluster
 from kcluster.supervisor_client.wording import command, option, worded_for
 from kcluster.wire.bus import control as c
 from kcluster.wire.security import Security

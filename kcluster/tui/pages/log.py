@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from rich.cells import chop_cells
 
-from kcluster.processes.datadir.workdir import locate, process_name
+from kcluster.processes.datadir.workdir import process_name
+from kcluster.supervisor_client.find import locate
 from kcluster.tui.page import Host
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.widgets import figures

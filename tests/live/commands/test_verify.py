@@ -11,7 +11,7 @@ import pytest
 
 from kcluster.client.producer import Producer
 from kcluster.client.transport.connect import over_tcp
-from kcluster.processes.datadir.workdir import locate
+from kcluster.supervisor_client.find import locate
 from kcluster.wire.records.batches import HEADER_BYTES
 from tests.support import commands
 from tests.support.live import damage

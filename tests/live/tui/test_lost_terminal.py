@@ -22,7 +22,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from kcluster.processes.datadir.workdir import holder, locate
+from kcluster.supervisor_client.find import holder, locate
 from kcluster.tools.learn import commands, files
 from kcluster.tui.web import tab
 from tests.support.commands import kcluster

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.processes.datadir.workdir import holder, locate
+from kcluster.supervisor_client.find import holder, locate
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok

@@ -20,7 +20,7 @@ from kcluster.core.log.checkpoints import HIGH_WATERMARKS, parse_offsets
 from kcluster.errors import CorruptLogError
 from kcluster.observe.fault_history import count_struck
 from kcluster.processes.datadir.journal import read_events
-from kcluster.processes.datadir.workdir import locate
+from kcluster.supervisor_client.find import locate
 from kcluster.tools.chaos.judges import findings
 from kcluster.tools.chaos.judges import transactions as transaction_judge
 from kcluster.tools.chaos.judges.faults import faults_during, time_of_day

@@ -15,10 +15,9 @@ from kcluster.errors import UsageError
 from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.datadir.journal import last_events
-from kcluster.processes.datadir.workdir import locate
 from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.supervisor_client.control import BusClient
-from kcluster.supervisor_client.find import connect
+from kcluster.supervisor_client.find import connect, locate
 from kcluster.tools.chaos.judges.faults import effect_ms
 from kcluster.tools.chaos.scenarios.scenario import Scenario, Step, chosen_ms, fill_in, is_reached
 from kcluster.wire.bus.events import ClusterEvent
