@@ -55,7 +55,7 @@ def run(
     kcluster chaos run split --duration 1m --seed 7
     kcluster chaos run flaky-answers --min-faults 4 -- ./my-service --once
     """
-    from kcluster.tools.chaos.judges.faults import time_of_day
+    from kcluster.basics.clock import time_of_day
     from kcluster.tools.chaos.scenarios import run as engine
 
     if program:

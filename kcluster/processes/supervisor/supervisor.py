@@ -21,7 +21,6 @@ import os
 import signal
 import sys
 import time
-import traceback
 from collections.abc import Callable, Collection, Coroutine, Iterable, Sequence
 from random import Random
 
@@ -65,7 +64,7 @@ from kcluster.wire.bus.servers import (
 )
 from kcluster.world import platform
 from kcluster.world.bus import Bus
-from kcluster.world.turn_driver import EXIT_BUG
+from kcluster.world.turn_driver import exit_on_bug
 
 REASON_MS = 200
 """How long the end of a process waits for the message that says why."""
@@ -510,6 +509,4 @@ class Supervisor:
         supervisor."""
         self._tasks.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
-            traceback.print_exception(error, file=sys.stderr)
-            sys.stderr.flush()
-            os._exit(EXIT_BUG)
+            exit_on_bug(error)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable, Sequence
 from typing import Final
 
@@ -102,11 +101,6 @@ def faults_during(
         found = _joined(found, apart_ms)
         apart_ms *= 2
     return found[:FAULTS_MAX]
-
-
-def time_of_day(at_ms: int) -> str:
-    """Local time with ms."""
-    return f"{time.strftime('%H:%M:%S', time.localtime(at_ms // 1000))}.{at_ms % 1000:03d}"
 
 
 def effect_ms(events: Iterable[ClusterEvent], started_ms: int) -> int:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from kcluster.basics.clock import time_of_day
 from kcluster.basics.model import SHARE_STATE_TOPIC, TopicPartition, counted
 from kcluster.check import groups
 from kcluster.check.groups import GroupHistory
@@ -23,7 +24,7 @@ from kcluster.processes.datadir.journal import read_events
 from kcluster.supervisor_client.find import locate
 from kcluster.tools.chaos.judges import findings
 from kcluster.tools.chaos.judges import transactions as transaction_judge
-from kcluster.tools.chaos.judges.faults import faults_during, time_of_day
+from kcluster.tools.chaos.judges.faults import faults_during
 from kcluster.tools.chaos.judges.findings import FINDINGS_MAX
 from kcluster.tools.chaos.judges.marks import marks_of
 from kcluster.tools.chaos.judges.records import Judge, Replica
