@@ -8,6 +8,7 @@ from typing import Any
 
 from kcluster.processes.supervisor.compactors import Compactors
 from kcluster.processes.supervisor.spawner import OnExit, Spawner
+from kcluster.processes.supervisor.waiting import Waiting
 
 TIMEOUT_S = 10
 
@@ -27,9 +28,9 @@ class Line:
     def __init__(self, at_once: int) -> None:
         self.begun: list[int] = []
         self.ended: list[tuple[int, int, int, int]] = []
-        loop = asyncio.get_running_loop()
+        waiting = Waiting(asyncio.get_running_loop())
         self.compactors = Compactors(
-            Sleepers(), loop, self.begun.append, lambda *what: self.ended.append(what), at_once
+            Sleepers(), waiting, self.begun.append, lambda *what: self.ended.append(what), at_once
         )
 
     async def run_and_end(self, id: int) -> None:

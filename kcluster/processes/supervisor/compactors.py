@@ -12,7 +12,6 @@ limits how many compactors run, so that brokers and clients keep half of the pro
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
 import signal
@@ -39,50 +38,43 @@ class Compactor(msgspec.Struct):
     is_cancelled: bool = False
 
 
-class Compactors:
-    def __init__(
-        self,
-        spawner: Spawner,
-        loop: asyncio.AbstractEventLoop,
-        begin: Callable[[int], None],
-        ended: Callable[[int, int, int, int], None],
-        at_once: int,
-    ) -> None:
-        """`begin(broker id)` is called when the compactor of that broker may start, and must then
-        call `fork`. At most `at_once` compactors run. `ended(broker id, its incarnation, job
-        number, status)` is called when one has ended; `status` is an exit code, or minus the number
-        of the signal that ended it."""
-        self._spawner = spawner
-        self._begin = begin
-        self._ended = ended
-        self._at_once = at_once
-        self._queue: dict[int, Compactor] = {}
-        """Waiting compactors by broker id, in the order of the requests."""
-        self._running: dict[int, Compactor] = {}
-        self._last: dict[int, tuple[int, int, int]] = {}
-        """By broker id: the (incarnation, job number, status) of the last one that ended."""
-        self._waiting = Waiting(loop)
+class Compactors(msgspec.Struct, eq=False):
+    spawner: Spawner
+    waiting: Waiting
+    """Wakes the tasks that wait for the end of a compactor, by the id of its broker."""
+    on_begin: Callable[[int], None]
+    """Called with a broker id when the compactor of that broker may start. It must call `fork`."""
+    on_end: Callable[[int, int, int, int], None]
+    """Called with the broker id, its incarnation, the job number and the status when a compactor
+    has ended. The status is an exit code, or minus the number of the signal that ended it."""
+    at_once: int
+    """At most this many compactors run."""
+    _queue: dict[int, Compactor] = {}
+    """Waiting compactors by broker id, in the order of the requests."""
+    _running: dict[int, Compactor] = {}
+    _last: dict[int, tuple[int, int, int]] = {}
+    """By broker id: the (incarnation, job number, status) of the last one that ended."""
 
     def request(self, id: int, incarnation: int, number: int) -> None:
         """A broker requests the job. It repeats the request until it receives the outcome."""
         last = self._last.get(id)
         if last is not None and last[:2] == (incarnation, number):
-            self._ended(id, *last)
+            self.on_end(id, *last)
         elif id not in self._running:
             self._queue[id] = Compactor(number, incarnation)
             self._next()
 
     def _next(self) -> None:
-        while self._queue and len(self._running) < self._at_once:
+        while self._queue and len(self._running) < self.at_once:
             id = next(iter(self._queue))
             self._running[id] = self._queue.pop(id)
-            self._begin(id)
+            self.on_begin(id)
 
     async def fork(self, id: int, arguments: ServerArguments) -> None:
         """Start the process, after `begin` was called for this broker."""
         compactor = self._running[id]
         try:
-            compactor.pid = await self._spawner.spawn(
+            compactor.pid = await self.spawner.spawn(
                 ENTRIES["compactor"], arguments, lambda status: self._died(id, compactor, status)
             )
         except OSError:
@@ -110,7 +102,7 @@ class Compactors:
         """Wait until the compactors of these brokers have ended."""
         ids = list(ids)
         while running := [id for id in ids if id in self._running]:
-            await self._waiting.wait(running, None)
+            await self.waiting.wait(running, None)
 
     def _died(self, id: int, compactor: Compactor, status: int) -> None:
         code = os.waitstatus_to_exitcode(status) if status >= 0 else -signal.SIGKILL
@@ -119,6 +111,6 @@ class Compactors:
     def _over(self, id: int, compactor: Compactor, code: int) -> None:
         del self._running[id]
         self._last[id] = compactor.incarnation, compactor.number, code
-        self._ended(id, compactor.incarnation, compactor.number, code)
+        self.on_end(id, compactor.incarnation, compactor.number, code)
         self._next()
-        self._waiting.changed(id)
+        self.waiting.changed(id)

@@ -35,30 +35,22 @@ class Active(msgspec.Struct, frozen=True):
     timer: asyncio.TimerHandle | None
 
 
-class Faults:
-    def __init__(
-        self,
-        processes: Mapping[int, ServerProcess],
-        waiting: Waiting,
-        send: Callable[[Iterable[int], SetFaults], None],
-        record: Callable[[str, str, Fields], None],
-        loop: asyncio.AbstractEventLoop,
-    ) -> None:
-        """`record` gets the kind, the text and the fields of each event."""
-        self._processes = processes
-        self._waiting = waiting
-        self._send = send
-        self._record = record
-        self._loop = loop
-        self.on_over: Callable[[int], None] = lambda number: None
-        """Called when the time of a fault is over, to heal it."""
-        self._active: dict[int, Active] = {}
-        """The active faults, by their numbers."""
-        self._struck: dict[int, int] = {}
-        """How many requests have met each of the faults that end after some requests."""
-        self._revision = 0
-        self.last_number = 0
-        """The number of the newest fault; 0 before the first."""
+class Faults(msgspec.Struct, eq=False):
+    processes: Mapping[int, ServerProcess]
+    waiting: Waiting
+    send_to: Callable[[Iterable[int], SetFaults], None]
+    record: Callable[[str, str, Fields], None]
+    """Gets the kind, the text and the fields of each event."""
+    loop: asyncio.AbstractEventLoop
+    on_over: Callable[[int], None] = lambda number: None
+    """Called when the time of a fault is over, to heal it."""
+    last_number: int = 0
+    """The number of the newest fault; 0 before the first."""
+    _active: dict[int, Active] = {}
+    """The active faults, by their numbers."""
+    _struck: dict[int, int] = {}
+    """How many requests have met each of the faults that end after some requests."""
+    _revision: int = 0
 
     @property
     def shown(self) -> list[ActiveFault]:
@@ -87,12 +79,10 @@ class Faults:
         )  # fmt: skip
         until = "" if for_ms is None else f", for {for_ms / 1000:g} s"
         is_slow_disk = isinstance(fault, DiskFault) and fault.delay_ms > 0
-        self._record(
-            "FaultSet", shown.text + until, _fields(shown) | {"is_slow_disk": is_slow_disk}
-        )
+        self.record("FaultSet", shown.text + until, _fields(shown) | {"is_slow_disk": is_slow_disk})
         timer = None
         if for_ms is not None:
-            timer = self._loop.call_later(for_ms / 1000, lambda: self.on_over(number))
+            timer = self.loop.call_later(for_ms / 1000, lambda: self.on_over(number))
         self._active[number] = Active(fault, shown, timer)
         self.send()
         return shown
@@ -105,7 +95,7 @@ class Faults:
             self._struck.pop(active.shown.number, None)
             if active.timer is not None:
                 active.timer.cancel()
-            self._record(event, f"{how}: {active.shown.text}", _fields(active.shown))
+            self.record(event, f"{how}: {active.shown.text}", _fields(active.shown))
         if ended:
             self.send()
         return ended
@@ -124,7 +114,7 @@ class Faults:
     def send(self) -> None:
         """Send all processes their faults, if these have changed since the last time."""
         self._revision += 1
-        for id, process in self._processes.items():
+        for id, process in self.processes.items():
             own = {
                 number: active.fault
                 for number, active in self._active.items()
@@ -133,12 +123,12 @@ class Faults:
             known = process.faults.faults if process.faults is not None else {}
             if process.endpoint and own != known:
                 process.faults = SetFaults(self._revision, own)
-                self._send([id], process.faults)
+                self.send_to([id], process.faults)
 
     async def confirmed(self) -> None:
         """Wait until all running processes carry out their present faults, or CONFIRM_MS."""
-        await self._waiting.wait_for_all(
-            self._processes.values(),
+        await self.waiting.wait_for_all(
+            self.processes.values(),
             lambda p: p.state != "running" or p.faults is None or p.faults_set >= p.faults.revision,
             now_ms() + CONFIRM_MS,
         )

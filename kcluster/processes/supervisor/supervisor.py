@@ -100,7 +100,7 @@ class Supervisor:
         self._loop = loop
         self.compactors = Compactors(
             spawner,
-            loop,
+            Waiting(loop),
             self._begin_compaction,
             self._compaction_ended,
             at_once=max(1, platform.processors() // 2),

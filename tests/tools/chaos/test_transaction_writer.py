@@ -52,8 +52,8 @@ def writer(monkeypatch: pytest.MonkeyPatch, **shares: float) -> TransactionWrite
     monkeypatch.setattr(transaction_writer, "AGAIN_S", 0)
     workload = Workload("c0ffee00", "load", 3, 1, 60)
     made = TransactionWriter(
-        0, Target(cluster="nowhere"), workload, [Stream() for _ in range(3)], Meter(3),
-        ProducerSettings(), rate=None, sends_max=100, stops=threading.Event(), drain_s=1,
+        0, Target(cluster="nowhere"), workload, Meter(3), threading.Event(),
+        [Stream() for _ in range(3)], ProducerSettings(), rate=None, sends_max=100, drain_s=1,
     )  # fmt: skip
     made._chance = random.Random(1)
     monkeypatch.setattr(made, "_client", Client)
@@ -70,7 +70,7 @@ def test_records_are_acknowledged_by_the_commit(monkeypatch: pytest.MonkeyPatch)
     made, client = writer(monkeypatch), Client()
     assert not made._transact(client, 10)  # type: ignore[arg-type]
     assert outcomes(made) == (OK, {OK})
-    assert client.sent == made._meter.sent == made._meter.acknowledged == 10
+    assert client.sent == made.meter.sent == made.meter.acknowledged == 10
 
 
 @pytest.mark.parametrize(
@@ -99,4 +99,4 @@ def test_records_are_not_acknowledged_without_a_commit(
     else:
         assert made._transact(Client(error), 10) == ("takeovers" in shares)  # type: ignore[arg-type]
     assert outcomes(made) == (outcome, {UNKNOWN})
-    assert (made._meter.acknowledged, made._meter.unknown) == (0, 10)
+    assert (made.meter.acknowledged, made.meter.unknown) == (0, 10)

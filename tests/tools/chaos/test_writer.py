@@ -31,12 +31,12 @@ class Case:
             number,
             Target(cluster="nowhere"),
             self.workload,
-            self.streams,
             self.meter,
+            threading.Event(),
+            self.streams,
             ProducerSettings(),
             rate=1000,
             sends_max=10**6,
-            stops=threading.Event(),
             drain_s=1,
         )
 

@@ -23,7 +23,7 @@ import msgspec
 
 from kcluster.basics.model import COORDINATOR, TopicPartition, counted
 from kcluster.core.traces import Elected, Warned, WarningKind
-from kcluster.observe.causes import History, explain_all
+from kcluster.observe.causes import explain_all
 from kcluster.observe.event_traces import trace_of
 from kcluster.observe.fault_history import holds_up, parse_fault
 from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership
@@ -127,7 +127,9 @@ def find(
         tp = TopicPartition(topic, partition)
         # `Warned` has no field for a partition, and each of these texts begins with its name.
         own = [each for each in damages if each.text.startswith((f"{tp} ", f"{tp}:"))]
-        causes = _Causes(producer, restores, own, histories.get(tp), begun_ms, faults)
+        leaderships = histories[tp].leaderships if tp in histories else []
+        elected = [each for each in leaderships if each.at_ms >= begun_ms and each.leader_epoch > 0]
+        causes = _Causes(producer, restores, own, elected, begun_ms, faults)
         for run, cause in _joined((run, causes.of(name, brokers, run)) for run in runs):
             if run.first_offset >= 0:  # some anomalies are found twice at the same offset
                 run.records = min(run.records, run.last_offset - run.first_offset + 1)
@@ -185,41 +187,31 @@ def _joined(found: Iterable[tuple[Run, _Cause]]) -> Iterator[tuple[Run, _Cause]]
             yield last, cause
 
 
+@dataclass(frozen=True, slots=True)
 class _Causes:
     """Finds the causes of the anomalies of one partition."""
 
-    def __init__(
-        self,
-        producer: ProducerGuarantees,
-        restores: Sequence[ClusterEvent],
-        damages: Sequence[ClusterEvent],
-        history: History | None,
-        begun_ms: int,
-        faults: Sequence[Fault],
-    ) -> None:
-        """`restores` has the restores of snapshots, and `damages` the warnings about its logs."""
-        self._producer = producer
-        self._begun_ms = begun_ms
-        self._faults = faults
-        self._leaderships = [
-            each
-            for each in (history.leaderships if history is not None else ())
-            if each.at_ms >= begun_ms and each.leader_epoch > 0
-        ]
-        self._restores = restores
-        self._damages = damages
+    producer: ProducerGuarantees
+    restores: Sequence[ClusterEvent]
+    """The restores of snapshots."""
+    damages: Sequence[ClusterEvent]
+    """The warnings about the logs of the partition."""
+    leaderships: Sequence[Leadership]
+    """The leaderships that began with an election during the load."""
+    begun_ms: int
+    faults: Sequence[Fault]
 
     def of(self, name: str, brokers: Sequence[int], run: Run) -> _Cause:
         if name == "lost-write":
             return self._loss(brokers, run)
-        if name == "duplicate" and not self._producer.is_idempotent:
+        if name == "duplicate" and not self.producer.is_idempotent:
             return self._repetition(run)
         if name in ("diverged-logs", "corrupt-log"):
             return self._damage(brokers)
         if name in MAY_FOLLOW:
             unsafe = [
                 each
-                for each in self._leaderships
+                for each in self.leaderships
                 if each.source in UNSAFE_SOURCES and each.log_end_offset <= run.first_offset
             ]
             if unsafe:
@@ -227,12 +219,12 @@ class _Causes:
         return _Cause()
 
     def _loss(self, brokers: Sequence[int], run: Run) -> _Cause:
-        acks = self._producer.acks
+        acks = self.producer.acks
         if acks == 0:
             return _Cause(("the producer used acks=0, so no broker confirmed that it had them",))
-        acknowledged_ms = self._begun_ms + run.at_ms
+        acknowledged_ms = self.begun_ms + run.at_ms
         begun = self._shorter(run.first_offset, acknowledged_ms)
-        for restore in self._restores:
+        for restore in self.restores:
             if restore.at_ms >= acknowledged_ms:
                 if begun is None or restore.at_ms <= begun.at_ms:
                     return _Cause((f"the supervisor {restore.text}",), is_event=True)
@@ -241,7 +233,7 @@ class _Causes:
         if begun is not None:
             why = _named(self._obstacles(begun, run))
             facts = [_describe(begun) + (why and f" ({why})")]
-            if self._begun_ms + run.last_ms > begun.at_ms + LATE_MS and begun.leader_before >= 0:
+            if self.begun_ms + run.last_ms > begun.at_ms + LATE_MS and begun.leader_before >= 0:
                 facts.append(f"broker {begun.leader_before} still took records")
             first = "; ".join([*facts, used] if used else facts)
             return _Cause((first, *begun.causes), is_event=True)
@@ -251,7 +243,7 @@ class _Causes:
     def _obstacles(self, begun: Leadership, run: Run) -> Iterator[Fault]:
         """The faults that may have kept the records from the new leader, or the election from the
         old one. Those that have caused the election are left out, because its causes name them."""
-        elected_ms, old = begun.at_ms - self._begun_ms, begun.leader_before
+        elected_ms, old = begun.at_ms - self.begun_ms, begun.leader_before
         for fault in self._active(min(run.at_ms, elected_ms), max(run.last_ms, elected_ms)):
             if part := parse_fault(fault.kind, fault.target):
                 pairs = (begun.leader, old), (old, COORDINATOR)
@@ -265,7 +257,7 @@ class _Causes:
 
     def _shorter(self, offset: int, acknowledged_ms: int) -> Leadership | None:
         """The leadership that has removed the record from the log."""
-        begun = self._leaderships
+        begun = self.leaderships
         next_ = bisect_left(begun, acknowledged_ms, key=attrgetter("at_ms"))
         # The client may have read the acknowledgement only after the election.
         for each in itertools.chain(begun[next_:], reversed(begun[:next_])):
@@ -275,7 +267,7 @@ class _Causes:
 
     def _repetition(self, run: Run) -> _Cause:
         why = "the producer is not idempotent"
-        for begun in self._leaderships:
+        for begun in self.leaderships:
             if run.first_copy < begun.log_end_offset <= run.first_offset:
                 first = (
                     f"{why}, and sent them again when broker {begun.leader} led {_epochs(begun)}"
@@ -287,13 +279,13 @@ class _Causes:
 
     def _active(self, from_ms: int, to_ms: int) -> Iterator[Fault]:
         """The faults that were active at any time in between, the oldest first."""
-        for fault in self._faults:
+        for fault in self.faults:
             if fault.begin_ms <= to_ms and (fault.end_ms is None or fault.end_ms >= from_ms):
                 yield fault
 
     def _damage(self, brokers: Sequence[int]) -> _Cause:
         """What these brokers have reported about their logs."""
-        for event in self._damages:
+        for event in self.damages:
             if event.process in brokers:
                 return _Cause((f"broker {event.process} reported", event.text), is_event=True)
         return _Cause()

@@ -3,14 +3,30 @@
 from __future__ import annotations
 
 import threading
+from dataclasses import dataclass
+from typing import ClassVar
+
+from kcluster.client.transport.connect import Target
+from kcluster.tools.chaos.load.ledger import Meter
+from kcluster.tools.chaos.load.workload import Workload
 
 
+@dataclass(eq=False, repr=False)
 class ClientThread(threading.Thread):
     """A thread with a Kafka client. It replaces the client when that fails. An exception that is a
     bug ends the thread, and is kept in `crash` for the report."""
 
-    def __init__(self, name: str) -> None:
-        super().__init__(name=name, daemon=True)
+    ROLE: ClassVar[str]
+    """The name of the thread, without its number."""
+
+    number: int
+    target: Target
+    workload: Workload
+    meter: Meter
+    stops: threading.Event
+
+    def __post_init__(self) -> None:
+        super().__init__(name=f"{self.ROLE}-{self.number}", daemon=True)
         self.breaks = 0
         """How often the client was replaced after an error."""
         self.problem = ""
@@ -27,3 +43,7 @@ class ClientThread(threading.Thread):
 
     def work(self) -> None:
         raise NotImplementedError
+
+    def _broke(self, problem: Exception) -> None:
+        self.breaks += 1
+        self.problem = str(problem) or type(problem).__name__

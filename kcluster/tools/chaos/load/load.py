@@ -116,12 +116,12 @@ class Load:
             self._share.prepare(self._isolation_level)
 
     def _reader(self, number: int) -> Reader:
-        common = number, self._target, self.workload, self._seen, self.meter, self._stops_reading
+        common = number, self._target, self.workload, self.meter, self._stops_reading, self._seen
         if self._share is None:
             return Reader(*common, self.plan.group, self._groups, self._isolation_level)
         from kcluster.tools.chaos.load.share_reader import ShareReader  # noqa: PLC0415 - only for --share
 
-        return ShareReader(*common, self._share.name, self._share.deliveries)
+        return ShareReader(*common, self._share.name, deliveries=self._share.deliveries)
 
     def start(self) -> None:
         plan = self.plan
@@ -137,12 +137,12 @@ class Load:
                 number,
                 self._target,
                 self.workload,
-                self.streams,
                 self.meter,
+                self._stops_writing,
+                self.streams,
                 settings,
                 rate=None if plan.rate is None else plan.rate / plan.producers,
                 sends_max=SENDS_MAX // plan.producers,
-                stops=self._stops_writing,
                 drain_s=plan.settle_s,
             )
             for number in range(plan.producers)
@@ -301,7 +301,7 @@ class Load:
         """Read the topic with a new consumer, which must receive what the others did."""
         stops = threading.Event()
         reader = Reader(
-            self.plan.readers, self._target, self.workload, self._seen_again, self.meter, stops,
+            self.plan.readers, self._target, self.workload, self.meter, stops, self._seen_again,
             isolation_level=self._isolation_level,
         )  # fmt: skip
         reader.start()

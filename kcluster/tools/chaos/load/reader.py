@@ -9,19 +9,16 @@ from __future__ import annotations
 
 import threading
 import time
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.check.groups import GroupHistory
 from kcluster.client.consumer import Consumer
-from kcluster.client.transport.connect import Target
 from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, From, Place
 from kcluster.client_core.group_consumer import Assigned
 from kcluster.tools.chaos.load.client_thread import ClientThread
-from kcluster.tools.chaos.load.ledger import Meter
 from kcluster.tools.chaos.load.seen import Seen
-from kcluster.tools.chaos.load.workload import Workload
 from kcluster.tools.chaos.load.writer import AGAIN_S, BROKEN
 
 POLL_MS: Final = 200
@@ -30,75 +27,64 @@ SETTINGS: Final = ConsumerSettings(buffer_records=2_000, partition_max_bytes=256
 """Small buffers, so that a slow reader takes little memory."""
 
 
+@dataclass(eq=False, repr=False)
 class Reader(ClientThread):
     """Reads until the event `stops` is set, and ends soon after it."""
 
-    def __init__(
-        self,
-        number: int,
-        target: Target,
-        workload: Workload,
-        seen: list[Seen],
-        meter: Meter,
-        stops: threading.Event,
-        group: str | None = None,
-        history: GroupHistory | None = None,
-        isolation_level: str = "read_uncommitted",
-    ) -> None:
-        """`seen` receives the records, by partition. With a `group`, `history` receives the
-        assignments."""
-        super().__init__(f"reader-{number}")
-        self.is_ready = threading.Event()
-        """Set when the reader has its partitions."""
-        self._target = target
-        self._workload = workload
-        self._seen = seen
-        self._meter = meter
-        self._stops = stops
-        self._group = group
-        self._history = history if history is not None else GroupHistory()
-        self._settings = replace(SETTINGS, isolation_level=isolation_level)
+    ROLE = "reader"
+
+    seen: list[Seen]
+    """Receives the records, by partition."""
+    group: str | None = None
+    history: GroupHistory = field(default_factory=GroupHistory)
+    """Receives the assignments of a member of a group."""
+    isolation_level: str = "read_uncommitted"
+    is_ready: threading.Event = field(default_factory=threading.Event, init=False)
+    """Set when the reader has its partitions."""
+
+    @property
+    def _settings(self) -> ConsumerSettings:
+        return replace(SETTINGS, isolation_level=self.isolation_level)
 
     def work(self) -> None:
-        while not self._stops.is_set():
+        while not self.stops.is_set():
             try:
-                if self._group is None:
+                if self.group is None:
                     self._read_alone()
                 else:
-                    self._read_as_member(self._group)
+                    self._read_as_member(self.group)
             except BROKEN as problem:
-                self.breaks += 1
-                self.problem = str(problem) or type(problem).__name__
-                self._stops.wait(AGAIN_S)
+                self._broke(problem)
+                self.stops.wait(AGAIN_S)
 
     def _read_alone(self) -> None:
-        topic = self._workload.topic
-        with Consumer(self._target.reach(), settings=self._settings) as consumer:
+        topic = self.workload.topic
+        with Consumer(self.target.reach(), settings=self._settings) as consumer:
             consumer.assign(topic)
-            wanted = {TopicPartition(topic, number) for number in range(len(self._seen))}
-            while not self._stops.is_set() and not wanted <= consumer.positions().keys():
+            wanted = {TopicPartition(topic, number) for number in range(len(self.seen))}
+            while not self.stops.is_set() and not wanted <= consumer.positions().keys():
                 consumer.poll(POLL_MS // 10, 1)
-            if self._stops.is_set():
+            if self.stops.is_set():
                 return
-            for number, seen in enumerate(self._seen):
+            for number, seen in enumerate(self.seen):
                 consumer.seek(
                     TopicPartition(topic, number), From(Place.NEAREST, seen.position(self.name))
                 )
             self.is_ready.set()
-            while not self._stops.is_set():
+            while not self.stops.is_set():
                 self._take(consumer.poll(POLL_MS))
                 self._note_positions(consumer)
 
     def _read_as_member(self, group: str) -> None:
         consumer = Consumer(
-            self._target.reach(),
-            self._workload.topic,
+            self.target.reach(),
+            self.workload.topic,
             self._settings,
             group=group,
             auto_commit=False,
         )
         try:
-            while not self._stops.is_set():
+            while not self.stops.is_set():
                 taken = consumer.poll(POLL_MS)
                 for event in consumer.take_events():
                     if isinstance(event, Assigned):
@@ -110,26 +96,26 @@ class Reader(ClientThread):
             consumer.close()
 
     def _assigned(self, group: str, event: Assigned) -> None:
-        self._history.assigned(group, event.generation, self.name, event.partitions)
+        self.history.assigned(group, event.generation, self.name, event.partitions)
         for tp in event.partitions:
-            if tp.partition < len(self._seen):
-                self._seen[tp.partition].begin(self.name)
+            if tp.partition < len(self.seen):
+                self.seen[tp.partition].begin(self.name)
         self.is_ready.set()
 
     def _note_positions(self, consumer: Consumer) -> None:
         positions = [
             (tp.partition, offset)
             for tp, offset in consumer.positions().items()
-            if tp.partition < len(self._seen)
+            if tp.partition < len(self.seen)
         ]
         for partition, offset in positions:
-            self._seen[partition].reach(offset)
-        self._meter.reach(positions, time.monotonic_ns())
+            self.seen[partition].reach(offset)
+        self.meter.reach(positions, time.monotonic_ns())
 
     def _take(self, taken: list[ConsumerRecord]) -> None:
-        token = self._workload.token
+        token = self.workload.token
         for consumed in taken:
-            if consumed.tp.partition < len(self._seen):
-                seen = self._seen[consumed.tp.partition]
+            if consumed.tp.partition < len(self.seen):
+                seen = self.seen[consumed.tp.partition]
                 seen.give(self.name, consumed.record.offset, token(consumed.record.value))
-        self._meter.poll(len(taken), time.monotonic_ns())
+        self.meter.poll(len(taken), time.monotonic_ns())

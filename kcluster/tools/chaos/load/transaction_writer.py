@@ -37,10 +37,11 @@ class _Abort(Exception):
 class TransactionWriter(WriterThread):
     """Writes transactions. At the end, it ends one that a failed client has left open."""
 
-    def _prepare(self) -> None:
-        workload = self._workload
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        workload = self.workload
         self.history = History(workload.partitions)
-        self._settings = replace(self._settings, transactional_id=f"{workload.run}-{self._number}")
+        self.settings = replace(self.settings, transactional_id=f"{workload.run}-{self.number}")
         self._chance = random.Random(workload.run + self.name)
         self._may_be_open = False
         """Whether a failed client may have left a transaction open."""
@@ -49,7 +50,7 @@ class TransactionWriter(WriterThread):
         ends_s = None
         while not self._is_over or self._may_be_open:
             if self._is_over:
-                ends_s = ends_s or time.monotonic() + self._drain_s
+                ends_s = ends_s or time.monotonic() + self.drain_s
                 if time.monotonic() > ends_s:
                     return
             try:
@@ -64,16 +65,16 @@ class TransactionWriter(WriterThread):
         started, sent_before = time.monotonic(), self._sent
         while not self._is_over:
             due = BURST
-            if self._rate is not None:
-                due = int((time.monotonic() - started) * self._rate) - (self._sent - sent_before)
+            if self.rate is not None:
+                due = int((time.monotonic() - started) * self.rate) - (self._sent - sent_before)
                 if due > BURST:
                     # Lost time is not made up for.
                     started, sent_before = time.monotonic(), self._sent + BURST
             if due < 1:
-                self._stops.wait(1 / (self._rate or 1))
+                self.stops.wait(1 / (self.rate or 1))
                 continue
             is_fenced = self._transact(producer, min(due, BURST))
-            self.is_full = self._sent >= self._sends_max
+            self.is_full = self._sent >= self.sends_max
             if is_fenced:
                 return
 
@@ -108,7 +109,7 @@ class TransactionWriter(WriterThread):
             outcome = ABORTED
         except ApiError as problem:
             outcome, error = ABORTED, problem.code.name
-            self._stops.wait(AGAIN_S)
+            self.stops.wait(AGAIN_S)
         finally:
             self.history.outcomes[number] = outcome
             self._settle(first, outcome, error, began_ns)
@@ -116,7 +117,7 @@ class TransactionWriter(WriterThread):
         return has_successor
 
     def _send(self, producer: Producer, count: int) -> None:
-        workload = self._workload
+        workload = self.workload
         partitions = self._chance.sample(
             range(workload.partitions), self._chance.randint(1, workload.partitions)
         )
@@ -140,9 +141,9 @@ class TransactionWriter(WriterThread):
             count = len(stream) - begin
             if not count:
                 continue
-            self._meter.sending(count)
+            self.meter.sending(count)
             if outcome == OK:
-                stream.settle(begin, count, OK, at_ms=self._meter.at_ms(now_ns))
-                self._meter.acknowledge(partition, [(began_ns, count)], now_ns)
+                stream.settle(begin, count, OK, at_ms=self.meter.at_ms(now_ns))
+                self.meter.acknowledge(partition, [(began_ns, count)], now_ns)
             else:
-                self._meter.give_up(count, error, is_refused=False)
+                self.meter.give_up(count, error, is_refused=False)

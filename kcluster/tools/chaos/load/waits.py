@@ -8,6 +8,7 @@ of SERVICE_MS or more count. Where those of several partitions overlap, the time
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
 
 import msgspec
@@ -73,17 +74,15 @@ class Waits:
         )
 
 
+@dataclass(slots=True)
 class _Partition:
-    __slots__ = ("acknowledged_end", "received_end", "since_ms")
-
-    def __init__(self) -> None:
-        self.acknowledged_end = -1
-        """Exclusive end of the acknowledged records."""
-        self.received_end = -1
-        """The next offset of the reader that is ahead of the others."""
-        self.since_ms = -1
-        """Since when acknowledged records have been missing, and none was received; -1 while
-        nothing is missing."""
+    acknowledged_end: int = -1
+    """Exclusive end of the acknowledged records."""
+    received_end: int = -1
+    """The next offset of the reader that is ahead of the others."""
+    since_ms: int = -1
+    """Since when acknowledged records have been missing, and none was received; -1 while nothing is
+    missing."""
 
 
 class ReaderWaits:

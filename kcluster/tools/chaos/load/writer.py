@@ -11,20 +11,18 @@ writer waits. It does not make up for the lost time afterwards.
 
 from __future__ import annotations
 
-import threading
 import time
 from collections import deque
+from dataclasses import dataclass
 from typing import Final
 
 import zmq
 
 from kcluster.client.producer import Producer
-from kcluster.client.transport.connect import Target
 from kcluster.client_core.producer import Delivered, Failed, ProducerSettings
 from kcluster.errors import ErrorCode, KclusterError
 from kcluster.tools.chaos.load.client_thread import ClientThread
-from kcluster.tools.chaos.load.ledger import FAIL, OK, UNKNOWN, Meter, Stream
-from kcluster.tools.chaos.load.workload import Workload
+from kcluster.tools.chaos.load.ledger import FAIL, OK, UNKNOWN, Stream
 
 IN_FLIGHT_MAX: Final = 50_000
 """Maximum number of records in flight, for each writer."""
@@ -61,69 +59,49 @@ BROKEN: Final = (KclusterError, OSError, zmq.ZMQError)
 """Errors with which a client may fail during faults of the cluster."""
 
 
+@dataclass(eq=False, repr=False)
 class WriterThread(ClientThread):
     """The base class of `Writer` and `TransactionWriter`. It writes until the event `stops` is set,
     or `sends_max` is reached."""
 
-    def __init__(
-        self,
-        number: int,
-        target: Target,
-        workload: Workload,
-        streams: list[Stream],
-        meter: Meter,
-        settings: ProducerSettings,
-        *,
-        rate: float | None,
-        sends_max: int,
-        stops: threading.Event,
-        drain_s: float,
-    ) -> None:
-        """`streams` has those of all writers. `rate`: records per second, None for no limit. After
-        `stops`, the writer may take up to `drain_s` to finish what it has begun."""
-        super().__init__(f"writer-{number}")
+    ROLE = "writer"
+
+    all_streams: list[Stream]
+    """The streams of all writers."""
+    settings: ProducerSettings
+    rate: float | None
+    """Records per second; None for no limit."""
+    sends_max: int
+    drain_s: float
+    """How long the writer may take after `stops` to finish what it has begun."""
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self.is_full = False
         """Whether it ended because of `sends_max`."""
-        self._target = target
-        self._workload = workload
-        self._meter = meter
-        self._settings = settings
-        self._rate = rate
-        self._sends_max = sends_max
-        self._stops = stops
-        self._drain_s = drain_s
-        self._number = number
-        self._first_stream = workload.stream(number, 0)
-        self._streams = streams[self._first_stream : self._first_stream + workload.partitions]
+        self._first_stream = first = self.workload.stream(self.number, 0)
+        self._streams = self.all_streams[first : first + self.workload.partitions]
         self._sent = 0
-        self._prepare()
-
-    def _prepare(self) -> None:
-        """Set the attributes of a subclass. The constructor calls this last."""
-        raise NotImplementedError
 
     @property
     def _is_over(self) -> bool:
-        return self._stops.is_set() or self.is_full
+        return self.stops.is_set() or self.is_full
 
     def _client(self) -> Producer:
-        return Producer(self._target.reach(), self._settings, allow_auto_create_topics=False)
-
-    def _broke(self, problem: Exception) -> None:
-        self.breaks += 1
-        self.problem = str(problem) or type(problem).__name__
+        return Producer(self.target.reach(), self.settings, allow_auto_create_topics=False)
 
 
 class Writer(WriterThread):
     """Sends records without transactions. At the end, it waits for those in flight."""
 
-    def _prepare(self) -> None:
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._waiting: list[deque[tuple[int, int]]] = [deque() for _ in self._streams]
         """By partition: (time of sending in ns, count) of the records in flight, oldest first."""
         self._settled = [0] * len(self._streams)
         """By partition: number of records with a known outcome, or given up."""
         self._in_flight = 0
-        self._in_flight_max = max(1, min(IN_FLIGHT_MAX, IN_FLIGHT_BYTES // self._workload.size))
+        self._in_flight_max = max(1, min(IN_FLIGHT_MAX, IN_FLIGHT_BYTES // self.workload.size))
 
     def work(self) -> None:
         while not self._is_over:
@@ -131,7 +109,7 @@ class Writer(WriterThread):
                 producer = self._client()
             except BROKEN as problem:
                 self.problem = str(problem)
-                self._stops.wait(AGAIN_S)
+                self.stops.wait(AGAIN_S)
                 continue
             try:
                 self._write(producer)
@@ -147,18 +125,18 @@ class Writer(WriterThread):
 
     def _write(self, producer: Producer) -> None:
         started, sent_before = time.monotonic(), self._sent
-        while not self._stops.is_set():
+        while not self.stops.is_set():
             due = BURST
-            if self._rate is not None:
-                due = int((time.monotonic() - started) * self._rate) - (self._sent - sent_before)
-            room = min(BURST, self._in_flight_max - self._in_flight, self._sends_max - self._sent)
+            if self.rate is not None:
+                due = int((time.monotonic() - started) * self.rate) - (self._sent - sent_before)
+            room = min(BURST, self._in_flight_max - self._in_flight, self.sends_max - self._sent)
             if due > room:
-                if self._rate is not None and room < BURST:
+                if self.rate is not None and room < BURST:
                     # Too many records are in flight. The rate is measured from here on, so that the
                     # lost time is not made up for.
                     started, sent_before = time.monotonic(), self._sent + max(room, 0)
                 due = room
-            if self._sent >= self._sends_max:
+            if self._sent >= self.sends_max:
                 self.is_full = True
                 return
             if due > 0:
@@ -166,7 +144,7 @@ class Writer(WriterThread):
             self._store_results(producer.poll(0 if due >= BURST else TICK_MS))
 
     def _send(self, producer: Producer, count: int) -> None:
-        workload, topic, partitions = self._workload, self._workload.topic, len(self._streams)
+        workload, topic, partitions = self.workload, self.workload.topic, len(self._streams)
         now_ns, wall_ms = time.monotonic_ns(), int(time.time() * 1000)
         for number in range(self._sent, self._sent + count):
             partition = number % partitions
@@ -182,10 +160,10 @@ class Writer(WriterThread):
             )
         self._sent += count
         self._in_flight += count
-        self._meter.sending(count)
+        self.meter.sending(count)
 
     def _drain(self, producer: Producer) -> None:
-        deadline = time.monotonic() + self._drain_s
+        deadline = time.monotonic() + self.drain_s
         while self._in_flight and time.monotonic() < deadline:
             self._store_results(producer.poll(TICK_MS))
 
@@ -197,9 +175,9 @@ class Writer(WriterThread):
             if isinstance(event, Delivered):
                 partition = event.tp.partition
                 first, count = event.base_offset, event.count
-                runs = self._settle(partition, count, OK, first, self._meter.at_ms(now_ns))
+                runs = self._settle(partition, count, OK, first, self.meter.at_ms(now_ns))
                 end_offset = first + count if first >= 0 else -1
-                self._meter.acknowledge(partition, runs, now_ns, end_offset)
+                self.meter.acknowledge(partition, runs, now_ns, end_offset)
                 continue
             is_refused = event.code in REFUSED or event.partition < 0
             outcome = FAIL if is_refused else UNKNOWN
@@ -209,7 +187,7 @@ class Writer(WriterThread):
                     self._settle(partition, sum(count for _, count in waiting), outcome)
             else:
                 self._settle(event.partition, event.count, outcome)
-            self._meter.give_up(event.count, event.code.name, is_refused=is_refused)
+            self.meter.give_up(event.count, event.code.name, is_refused=is_refused)
 
     def _settle(
         self, partition: int, count: int, outcome: int, base_offset: int = -1, at_ms: int = 0
@@ -237,8 +215,8 @@ class Writer(WriterThread):
             count = len(self._streams[partition]) - self._settled[partition]
             if count:
                 if waiting:
-                    self._meter.waited(partition, waiting[0][0], now_ns)
-                self._meter.give_up(count, error, is_refused=False)
+                    self.meter.waited(partition, waiting[0][0], now_ns)
+                self.meter.give_up(count, error, is_refused=False)
                 self._settled[partition] += count
             waiting.clear()
         self._in_flight = 0
