@@ -35,18 +35,18 @@ class InMemory(Store):
         kept = [self.log[offset] for offset in sorted(last.values())]
         return InMemory(entry for entry in kept if entry.value is not None)
 
-    def answer(self, needs: Needs, decide: Decide) -> object:
+    def respond(self, needs: Needs, decide: Decide) -> object:
         decision = decide(self.subjects)
         assert needs is Needs.WRITE or not decision.entries
         self.append(decision.entries)
-        return decision.answer
+        return decision.response
 
     def __call__(self, line: str, body: object = None, *, is_new: bool = False) -> Any:
         return ask(self, line, body, is_new=is_new)
 
 
 def ask(store: Store, line: str, body: object = None, *, is_new: bool = False) -> Any:
-    """The answer to a request such as "GET /subjects", or the code of its error."""
+    """The response to a request such as "GET /subjects", or the code of its error."""
     try:
         return answer_to(store, line, body, is_new=is_new)
     except RegistryError as error:
@@ -58,8 +58,8 @@ def answer_to(store: Store, line: str, body: object = None, *, is_new: bool = Fa
     data = body if isinstance(body, bytes) else json.dumps(body or {}).encode()
     request = Request.of(target, data, takes_new_fields=is_new)
     route = route_of(method, request)
-    answer = store.answer(route.needs, lambda subjects: route.decide(subjects, request))
-    return answer if isinstance(answer, bytes) else json.loads(msgspec.json.encode(answer))
+    response = store.respond(route.needs, lambda subjects: route.decide(subjects, request))
+    return response if isinstance(response, bytes) else json.loads(msgspec.json.encode(response))
 
 
 def record(*fields: str, name: str = "R", **more: object) -> dict[str, Any]:
