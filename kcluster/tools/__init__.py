@@ -1,1 +1,7 @@
-"""TODO"""
+"""The tools are programs that use a cluster through the library, each for a command.
+
+bench/   measures how fast a cluster writes and reads records
+chaos/   runs faults and scenarios under a load, and checks every replica afterwards
+copy/    copies topics between two Kafka clusters
+learn/   teaches Kafka in lessons on a real cluster
+"""

@@ -1,7 +1,8 @@
 """Draws the Overview on the terminal without Textual, whose import takes half of the start.
 
 `FirstPicture.show` enters the alternate screen. The application stays there and draws over the
-picture: see `terminal.py`. After an error in between, leaving the `with` block restores the screen.
+picture: see `terminal/driver.py`. After an error in between, leaving the `with` block restores the
+screen.
 """
 
 from __future__ import annotations

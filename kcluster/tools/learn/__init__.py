@@ -1,4 +1,4 @@
-"""The course: lessons that a learner carries out on a real cluster.
+"""The course of `kcluster learn` has lessons that a learner carries out on a real cluster.
 
 lessons/     the lessons, one text file each, in a directory for each language
 lesson       what such a file contains

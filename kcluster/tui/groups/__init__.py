@@ -1,1 +1,10 @@
-"""TODO"""
+"""This package watches, explains and draws consumer groups and share groups.
+
+watch        fetches the groups, their members and their offsets
+course       computes the lag of a group, its rate, and when it will have caught up
+why          says why a group is behind, and why members are idle
+rebalances   says why a group has rebalanced
+rows         draws the summary of a group, and the rows of its members and partitions
+actions      has the actions on groups, with their menus and confirmations
+members      runs the members that the TUI starts, each in a worker process
+"""

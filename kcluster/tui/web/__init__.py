@@ -1,4 +1,4 @@
-"""The TUI in a browser: `kcluster top --web`.
+"""This package serves the TUI to browsers, for `kcluster top --web`.
 
     page.js <--WebSocket--> server --> tab <--pipes--> `kcluster top` with `driver`
 
