@@ -231,5 +231,5 @@ def leave_menu(
         Choice("q", "keep the cluster running (also Ctrl-C)", leave_running),
         Choice("s", "stop it and keep its data", stop_cluster),
     ]
-    title = "leave, end the load and print its result" if has_load else "leave the screen"
+    title = "leave, end the load and print its result" if has_load else "leave the TUI"
     return Menu(title, choices)

@@ -51,7 +51,7 @@ class Top(App[str]):
     CSS = "Screen { background: ansi_default; overflow: hidden; }"
 
     class Found(Message):
-        """The watch has found something."""
+        """The watch has a new update, or a problem."""
 
     class Call(Message):
         """Asks the event loop to run a function. Threads use it to change the view."""
@@ -114,7 +114,7 @@ class Top(App[str]):
         self._show(self.pages)
 
     def _end(self) -> None:
-        """End without a question. What the user has chosen already still counts."""
+        """End the TUI without asking. A choice that the user has made still counts."""
         self.exit(self.return_value or LEAVE_RUNNING)
 
     def on_unmount(self) -> None:
@@ -218,7 +218,7 @@ class Top(App[str]):
     def may_change(self) -> bool:
         if self.view.is_read_only:
             how = "without --allow-changes" if self.view.is_external else "with --read-only"
-            self.view.show_note(f"not possible: this screen was started {how}", "warn")
+            self.view.show_note(f"not possible: this TUI was started {how}", "warn")
         return not self.view.is_read_only and self.view.snapshot is not None
 
     def do(self, action: actions.Action) -> None:

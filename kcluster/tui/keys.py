@@ -61,12 +61,12 @@ KEYS = (
     Key("l", "log", "l", "log", "show the log of the selected process", only="local"),
     Key("x", "run", "x", "", "run the command of the open lesson", True, "local"),
     Key("S", "save", "S", "",
-        "save the screen as a picture (SVG) in the current directory, or as a download"),
-    Key("space", "freeze", "space", "freeze", "freeze the screen; again: catch up"),
+        "save the TUI as a picture (SVG) in the current directory, or as a download"),
+    Key("space", "freeze", "space", "freeze", "freeze the TUI; again: catch up"),
     Key("question_mark", "help", "?", "help", "show this page"),
     Key("q,ctrl+c", "leave", "q", "quit",
-        "leave the screen; it asks whether the cluster keeps running", only="local"),
-    Key("q,ctrl+c", "leave", "q", "quit", "leave the screen", only="external"),
+        "leave the TUI; it asks whether the cluster keeps running", only="local"),
+    Key("q,ctrl+c", "leave", "q", "quit", "leave the TUI", only="external"),
 )  # fmt: skip
 """The keys that work on every page, besides the capital letters of the pages in the bar."""
 

@@ -73,7 +73,7 @@ class ListPage(Page, Generic[R]):
         found = self.found()
         return found[self._place(found)] if found else None
 
-    def on_screen(self) -> list[R]:
+    def visible_rows(self) -> list[R]:
         """The rows that were drawn last, beginning with the one under the cursor."""
         found = self.found()
         at = self._place(found)

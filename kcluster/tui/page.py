@@ -1,4 +1,4 @@
-"""What a page of the TUI is, and what the application offers to it.
+"""Defines a page of the TUI, and what the application offers to it.
 
 Each page is one file in `pages/`: a class with its keys, its lines and its feed.
 """

@@ -37,7 +37,7 @@ class Opening:
         self._view.add_history(watch.before)
 
     def draw(self, picture: FirstPicture) -> None:
-        """Show the Overview, unless the cluster does not answer soon."""
+        """Show the Overview, unless the cluster does not respond soon."""
         try:
             found = self._watch.found.get(timeout=FIRST_S)
         except queue.Empty:

@@ -1,4 +1,4 @@
-"""The data behind the TUI, and how keys change it. Independent of Textual.
+"""Holds the data that the TUI shows, and changes it for keys. It does not use Textual.
 
 `View.update` takes each new snapshot with the events since the last one. While the TUI is
 frozen, the view collects them without showing them, and catches up afterwards.
@@ -138,7 +138,7 @@ class View:
     @property
     def target(self) -> Target:
         """What the clients of the TUI connect to. The broker at the bootstrap address of an
-        external cluster may be down, so some that answer are added."""
+        external cluster may be down, so some that respond are added."""
         from kcluster.client.transport.connect import Target  # noqa: PLC0415 - the start needs no client
 
         to, snapshot = self.external, self.snapshot
@@ -146,11 +146,11 @@ class View:
             return Target(cluster=self.name)
         if snapshot is None or snapshot.external is None:
             return to
-        others = [address_text(b.host, b.port) for b in snapshot.brokers if self.answers(b)]
+        others = [address_text(b.host, b.port) for b in snapshot.brokers if self.is_reachable(b)]
         addresses = dict.fromkeys([*others[:BOOTSTRAP_MORE], *str(to.where).split(",")])
         return replace(to, where=",".join(addresses))
 
-    def answers(self, broker: BrokerStatus) -> bool:
+    def is_reachable(self, broker: BrokerStatus) -> bool:
         """Whether the broker runs, and the TUI can reach it."""
         external = self.snapshot.external if self.snapshot is not None else None
         return broker.state == "running" and (external is None or broker.id not in external.silent)
@@ -235,9 +235,9 @@ class View:
                 rates[partition.leader] = rates.get(partition.leader, 0.0) + rate
         self.traffic = {b.id: self.traffic.get(b.id) or Traffic() for b in snapshot.brokers}
         for broker in snapshot.brokers:
-            answers = self.answers(broker)
-            rate = rates.get(broker.id) if broker.leads and answers else 0.0
-            self.traffic[broker.id].add_records(rate, snapshot.at_ms, is_running=answers)
+            is_up = self.is_reachable(broker)
+            rate = rates.get(broker.id) if broker.leads and is_up else 0.0
+            self.traffic[broker.id].add_records(rate, snapshot.at_ms, is_running=is_up)
 
     def records_per_s(self, partition: PartitionStatus) -> float | None:
         """The rate that the source of an external cluster has measured, or None."""
@@ -287,7 +287,7 @@ class View:
         return f"{ids[0]}-{ids[-1]}" if len(ids) > 1 else "".join(map(str, ids))
 
     def _ids(self) -> list[int]:
-        """What can be selected."""
+        """Return the ids of the processes that can be selected."""
         if self.snapshot is None:
             return []
         ids = [broker.id for broker in self.snapshot.brokers]
@@ -298,7 +298,7 @@ class View:
             self.selected = ids[(ids.index(self.selected) + by) % len(ids)]
 
     def select(self, id: int) -> bool:
-        """False when there is no such broker."""
+        """Select the process. Returns False when there is no such broker."""
         ids = self._ids()
         id = process_of_id(id, ids)
         if id not in ids:

@@ -57,7 +57,7 @@ class WatchFeed(threading.Thread):
         self._stops.set()
 
     def show(self, partitions: Sequence[tuple[str, int]]) -> None:
-        """Name the partitions on the screen. An external cluster is asked for them more often."""
+        """Name the partitions that are shown. Their offsets are requested more often."""
         if self._watch is not None:
             self._watch.show(partitions)
 

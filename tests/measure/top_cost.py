@@ -1,4 +1,4 @@
-"""What the screen costs, and how fast it is.
+"""What the TUI costs, and how fast it is.
 
     python -m tests.measure.top_cost --partitions 1000 --rate 5000 --rounds 5
 

@@ -1,4 +1,4 @@
-"""Sets the time zone and the colours, so that pictures of the screen are the same everywhere."""
+"""Sets the time zone and the colours, so that pictures of the TUI are the same everywhere."""
 
 from __future__ import annotations
 

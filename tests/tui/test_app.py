@@ -52,7 +52,7 @@ def test_every_key_has_its_method() -> None:
 
 
 def test_the_screen_starts_before_the_code_of_its_other_pages_is_imported() -> None:
-    """Textual takes most of the half second in which the screen should be there."""
+    """Textual takes most of the half second in which the TUI should be there."""
     slow = (
         "kcluster.client_core",
         "kcluster.core.log",
@@ -230,7 +230,7 @@ def test_the_screen_says_when_the_supervisor_does_not_answer() -> None:
     view = examples.view_after_a_kill()
     view.problem = "the supervisor of cluster dev is silent; try: kcluster ls"
     text = picture(view, (80, 24))
-    assert "NO ANSWER" in text.splitlines()[1]
+    assert "NO RESPONSE" in text.splitlines()[1]
     assert "orders-2" in text, "the last state stays visible"
     assert after(["q"], view).return_value == LEAVE_RUNNING, "there is nothing to stop"
 

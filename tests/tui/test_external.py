@@ -1,4 +1,4 @@
-"""The screen of a cluster that is known only through Kafka's requests. There is no cluster.
+"""The TUI of a cluster that is known only through Kafka's requests. There is no cluster.
 
 `GOLDEN=write pytest tests/tui/test_external.py` writes the pictures anew.
 """

@@ -37,7 +37,7 @@ def _no_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def shown(size: tuple[int, int], keys: Sequence[str], watch: GroupWatch | None = None) -> str:
-    """The screen after G and these keys."""
+    """The TUI after G and these keys."""
 
     async def run() -> str:
         app = Top(examples.view_after_a_kill())

@@ -1,4 +1,4 @@
-"""How often the screen asks for groups, and in which order it shows them."""
+"""How often the TUI asks for groups, and in which order it shows them."""
 
 from __future__ import annotations
 

@@ -184,7 +184,7 @@ def test_a_finished_lesson_is_done_also_on_another_day() -> None:
 
 
 def press(app: Top, *keys: str) -> str:
-    """The screen after these keys. It is much faster than a pilot, because no event loop runs."""
+    """The TUI after these keys. It is much faster than a pilot, because no event loop runs."""
     for key in keys:
         app.press(key, key if len(key) == 1 else "")
     return "\n".join(map(plain, app._frame.draw(app.pages, app.dialog, *SMALL)))

@@ -1,4 +1,4 @@
-"""Loads of other terminals on the screen, and the result that is shown before it closes."""
+"""Loads of other terminals in the TUI, and the result that is shown before it closes."""
 
 from __future__ import annotations
 

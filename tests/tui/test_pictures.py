@@ -1,4 +1,4 @@
-"""Compares the screen of an example cluster with stored pictures in `golden/`.
+"""Compares the TUI of an example cluster with stored pictures in `golden/`.
 
 `GOLDEN=write pytest tests/tui/test_pictures.py` writes them anew. Read the difference afterwards.
 """

@@ -1,4 +1,4 @@
-"""The screen as an SVG file."""
+"""The TUI as an SVG file."""
 
 from __future__ import annotations
 

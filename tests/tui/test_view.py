@@ -1,4 +1,4 @@
-"""`View`, the data behind the screen: how updates and keys change it."""
+"""`View`, the data behind the TUI: how updates and keys change it."""
 
 from __future__ import annotations
 

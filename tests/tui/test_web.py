@@ -1,4 +1,4 @@
-"""The server of `kcluster top --web`, with a small program in place of the screen."""
+"""The server of `kcluster top --web`, with a small program in place of the TUI."""
 
 from __future__ import annotations
 

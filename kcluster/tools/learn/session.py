@@ -45,7 +45,7 @@ class Session:
         return self.course.open
 
     def look(self) -> Noticed | None:
-        """See what has happened since the last look. Returns the step that it completed."""
+        """Pass on what has happened since the last call. Returns the step that is now done."""
         noticed = None
         for news in self.commands.news():
             if isinstance(news, Printed) and self.course.open is not None:

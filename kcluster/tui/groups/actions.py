@@ -235,7 +235,7 @@ def _start(
     arguments += ["--rate", rate] if rate else []
     member = members.start(view.name, group, arguments)
     if member is None:
-        view.show_note(f"this screen runs {MEMBERS_MAX} members already; x ends one", "warn")
+        view.show_note(f"this TUI runs {MEMBERS_MAX} members already; x ends one", "warn")
         return
     text = command_line(view, "consume", arguments)
     view.add_event(command(view.next_seq(), f"{text}  # {member.client_id}"))
@@ -259,7 +259,7 @@ def end_member(
         if chosen is not None or not started:
             which = "this member" if chosen is not None else f"a member of {group.name}"
             host.view.show_note(
-                f"this screen has not started {which}: stop its program yourself", "warn"
+                f"this TUI has not started {which}: stop its program yourself", "warn"
             )
             return
         member = started[-1]

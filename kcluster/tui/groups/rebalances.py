@@ -1,4 +1,4 @@
-"""Why a group has rebalanced, as `kcluster why group:NAME` says it, for the TUI."""
+"""Says why a group has rebalanced, in the words of `kcluster why group:NAME`."""
 
 from __future__ import annotations
 

@@ -4,7 +4,7 @@ GroupFeed    asks the coordinators, in the thread of a page
 GroupWatch   has what is known of all groups; the pages share it
 
 The ends of the logs come from the snapshots that the TUI receives anyway. So a few requests are
-enough, however many groups and partitions there are. Groups that are not on the screen are asked
+enough, however many groups and partitions there are. Groups that are not shown are asked
 for less often when their responses are large.
 """
 
@@ -36,7 +36,7 @@ SHARE: Final = 0.005
 """A page uses at most this share of a core to ask for groups: large responses come less often."""
 
 LIST_S_MAX: Final = 5.0
-"""Groups are listed again after this time, so that new ones are soon on the screen. The offsets of
+"""Groups are listed again after this time, so that new ones are soon shown. The offsets of
 all groups are asked for as often, unless that takes more than WHOLE_SHARE of a core."""
 WHOLE_SHARE: Final = 0.01
 
@@ -53,11 +53,11 @@ class FetchedGroups(NamedTuple):
     """All groups of the cluster; None if they were not listed this time."""
     committed: dict[str, dict[TopicPartition, int]]
     described: list[Group]
-    """The groups on the screen and new ones, with their members."""
+    """The shown groups and new ones, with their members."""
     unfinished: Mapping[str, Mapping[TopicPartition, int]] = {}
     """The lag of share groups, whose start offsets are in `committed`."""
     in_flight: Mapping[str, InFlight] = {}
-    """The records in flight of the share groups on the screen, in a cluster of this machine."""
+    """The records in flight of the shown share groups, in a cluster of this machine."""
 
 
 class GroupFeed:
@@ -76,7 +76,7 @@ class GroupFeed:
         """How long to wait before the next `fetch`."""
 
     def fetch(self, shown: Collection[str]) -> FetchedGroups:
-        """`shown`: the names of the groups on the screen. New groups are described, too."""
+        """`shown`: the names of the groups that the page shows. New groups are described, too."""
         began_s = time.thread_time()
         admin = self.connections.admin()
         is_first, self._last_admin = admin is not self._last_admin, admin
@@ -124,7 +124,7 @@ class WatchedGroup:
     topics: set[str] = field(default_factory=set)
     """The topics of `partitions`. The filter searches them for all groups."""
     in_flight: InFlight = field(default_factory=dict)
-    """Known only for a share group that is on the screen, in a cluster of this machine."""
+    """Known only for a share group that is shown, in a cluster of this machine."""
 
     def describe(self, group: Group) -> None:
         before = self.described
@@ -180,7 +180,7 @@ class GroupWatch:
         self.is_known = False
         """Whether the groups have been listed yet."""
         self.looks = 0
-        """How many answers were taken over. While it stays the same, pages need not be drawn anew:
+        """The number of responses so far. While it stays the same, pages need not be drawn anew:
         the TUI asks for that several times a second."""
         self._worst_first: list[WatchedGroup] | None = None
 
@@ -238,7 +238,7 @@ class GroupWatch:
         return self._worst_first
 
     def high_watermark(self, tp: TopicPartition) -> int | None:
-        """Where consumers read up to; None while the partition has no leader that answers."""
+        """Where consumers read up to; None while the partition has no leader that responds."""
         leader = self._leader(tp)
         return leader.high_watermark if leader is not None else None
 

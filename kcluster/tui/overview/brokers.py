@@ -51,7 +51,7 @@ def one_line(view: View, width: int) -> Places[int]:
     if snapshot.external is None:
         statuses.append((COORDINATOR, f"{view.coordinator_key} coordinator", snapshot.coordinator))
     elif sum(len(name) + ONE_LINE_REST for _, name, _ in statuses) > width:
-        statuses = [(b.id, f"{b.id}", b) for b in snapshot.brokers if not view.answers(b)]
+        statuses = [(b.id, f"{b.id}", b) for b in snapshot.brokers if not view.is_reachable(b)]
         row.add(f" {counted(len(snapshot.brokers) - len(statuses), 'broker')} ")
         row.add(f"{view.symbols.up} up  ", "good")
     for id, name, status in statuses:
@@ -69,9 +69,9 @@ def one_line(view: View, width: int) -> Places[int]:
 def _seen_state(
     id: int, status: BrokerStatus | CoordinatorStatus, snapshot: ClusterSnapshot, symbols: Symbols
 ) -> tuple[str, str, str]:
-    """Return `state_of`, or "no answer" for a listed broker that the TUI cannot reach."""
+    """Return `state_of`, or "no response" for a listed broker that the TUI cannot reach."""
     if status.state == "running" and snapshot.external and id in snapshot.external.silent:
-        return symbols.warns, "no answer", "warn"
+        return symbols.warns, "no response", "warn"
     return state_of(status, snapshot.at_ms, symbols)
 
 
@@ -79,8 +79,8 @@ def cards(view: View, width: int) -> list[Line]:
     snapshot = view.snapshot
     assert snapshot is not None
     brokers = snapshot.brokers
-    each = width // len(brokers)
-    widths = [each] * (len(brokers) - 1) + [width - each * (len(brokers) - 1)]
+    card_width = width // len(brokers)
+    widths = [card_width] * (len(brokers) - 1) + [width - card_width * (len(brokers) - 1)]
     return beside(
         [_card(view, snapshot, broker, wide) for broker, wide in zip(brokers, widths, strict=True)]
     )
@@ -224,26 +224,26 @@ class _Column(NamedTuple):
 def _external_table(view: View, snapshot: ClusterSnapshot, width: int, height: int) -> list[Line]:
     """The table with what Kafka's requests tell. A column is left out when nothing in it is known,
     and on a narrow screen."""
-    found, symbols = snapshot.brokers, view.symbols
+    brokers, symbols = snapshot.brokers, view.symbols
 
     def column(name: str, texts: Iterable[str], *, is_number: bool = True) -> _Column:
         return _Column(name, [(text, "") for text in texts], is_number)
 
-    states = [_seen_state(each.id, each, snapshot, symbols) for each in found]
-    addresses = (clean(address_text(b.host, b.port)) if b.host else figures.NONE for b in found)
+    states = [_seen_state(each.id, each, snapshot, symbols) for each in brokers]
+    addresses = (clean(address_text(b.host, b.port)) if b.host else figures.NONE for b in brokers)
     columns = [
         _Column("STATE", [(f"{mark} {text}", style) for mark, text, style in states], False),
         column("ADDRESS", (cut(text, width // 3) for text in addresses), is_number=False),
-        column("RACK", (clean(b.rack or figures.NONE) for b in found), is_number=False),
-        column("REC/S", (figures.records_rate(view.traffic[b.id].records_per_s) for b in found)),
-        _Column("DISK", [(_percent_of(b.disk_share), _disk_style(b.disk_share)) for b in found]),
-        column("LOGS", (figures.size(b.size) for b in found)),
-        column("LEADS", (str(b.leads) for b in found)),
-        column("REPLICAS", (str(b.replicas) for b in found)),
-        _Column("LAG", [(figures.count(b.max_lag), "warn" if b.max_lag else "") for b in found]),
+        column("RACK", (clean(b.rack or figures.NONE) for b in brokers), is_number=False),
+        column("REC/S", (figures.records_rate(view.traffic[b.id].records_per_s) for b in brokers)),
+        _Column("DISK", [(_percent_of(b.disk_share), _disk_style(b.disk_share)) for b in brokers]),
+        column("LOGS", (figures.size(b.size) for b in brokers)),
+        column("LEADS", (str(b.leads) for b in brokers)),
+        column("REPLICAS", (str(b.replicas) for b in brokers)),
+        _Column("LAG", [(figures.count(b.max_lag), "warn" if b.max_lag else "") for b in brokers]),
     ]
     columns = [each for each in columns if any(text != figures.NONE for text, _ in each.cells)]
-    digits = max([2, *(len(str(each.id)) for each in found)])
+    digits = max([2, *(len(str(each.id)) for each in brokers)])
     room = width - digits - 4
     for name in ("REPLICAS", "DISK", "RACK", "ADDRESS"):
         if sum(each.width for each in columns) > room:
@@ -259,14 +259,14 @@ def _external_table(view: View, snapshot: ClusterSnapshot, width: int, height: i
     for each, wide in zip(columns, widths, strict=True):
         has_graph = each.name == "REC/S" and graph >= GRAPH_MIN
         head.add(" " * (graph + 2) * has_graph + each.fitted(each.name, wide))
-        for broker, (text, style) in zip(found, each.cells, strict=True):
+        for broker, (text, style) in zip(brokers, each.cells, strict=True):
             if (own := rows.get(broker.id)) is None:
                 continue
             if has_graph:
                 traffic = view.traffic[broker.id]
                 own.add("  ").extend(spark(list(traffic.records_in), traffic, graph, symbols))
             own.add(each.fitted(text, wide), style)
-    hidden = len(found) - len(shown)
+    hidden = len(brokers) - len(shown)
     lines = [head.line(base="dim"), *(row.line() for row in rows.values())]
     return box("brokers", lines, width, height, symbols, hint=f"n N: {hidden} more" * (hidden > 0))
 
@@ -274,10 +274,10 @@ def _external_table(view: View, snapshot: ClusterSnapshot, width: int, height: i
 def _shown_in_table(view: View, room: int) -> list[BrokerStatus]:
     """The brokers for which there is room, the selected one among them."""
     assert view.snapshot is not None
-    found = view.snapshot.brokers
-    at = next((at for at, broker in enumerate(found) if broker.id == view.selected), 0)
-    first = max(0, min(at - room + 1, len(found) - room))
-    return found[first : first + room]
+    brokers = view.snapshot.brokers
+    at = next((at for at, broker in enumerate(brokers) if broker.id == view.selected), 0)
+    first = max(0, min(at - room + 1, len(brokers) - room))
+    return brokers[first : first + room]
 
 
 def table_row_at(view: View, height: int, y: int, *, with_coordinator: bool) -> int | None:
@@ -290,8 +290,8 @@ def table_row_at(view: View, height: int, y: int, *, with_coordinator: bool) -> 
 def card_at(view: View, width: int, x: int) -> int:
     """The broker whose card is at this column."""
     assert view.snapshot is not None
-    found = view.snapshot.brokers
-    return found[min(x // (width // len(found)), len(found) - 1)].id
+    brokers = view.snapshot.brokers
+    return brokers[min(x // (width // len(brokers)), len(brokers) - 1)].id
 
 
 def _coordinator_row(view: View, snapshot: ClusterSnapshot) -> Line:

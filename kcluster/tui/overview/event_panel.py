@@ -78,9 +78,7 @@ def line_of(view: View, event: ClusterEvent, width: int, more: int = 0) -> Line:
     style = STYLES.get(event.type, "")
     row = Row().add(f" {figures.clock(event.at_ms, with_ms=True)} ", "dim")
     row.add(f"{event.type.upper():<11}", style)
-    subject = (
-        "this screen" if event.type == COMMAND and event.broker == NO_BROKER else event.subject
-    )
+    subject = "this TUI" if event.type == COMMAND and event.broker == NO_BROKER else event.subject
     if view.is_external and subject == "coordinator":
         subject = "cluster"
     after = f" +{more} more" if more else ""

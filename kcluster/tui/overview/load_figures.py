@@ -1,4 +1,4 @@
-"""Checked loads on the screen: the one that this TUI runs, and those of other terminals."""
+"""Keeps the figures of checked loads: the one of this TUI, and those of other terminals."""
 
 from __future__ import annotations
 

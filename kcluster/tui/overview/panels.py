@@ -43,7 +43,7 @@ def health(view: View, width: int) -> Line:
     symbols = view.symbols
     symbol = {"good": symbols.up, "warn": symbols.warns, "bad": symbols.ended}[style]
     if view.problem:
-        row.add(f"{symbols.ended} NO ANSWER  ", "bad").add(clean(view.problem), "warn")
+        row.add(f"{symbols.ended} NO RESPONSE  ", "bad").add(clean(view.problem), "warn")
         return row.line(width)
     running = sum(broker.state == "running" for broker in snapshot.brokers)
     suspects = [] if snapshot.is_healthy else snapshot.partitions

@@ -32,7 +32,7 @@ GROUP_KEYS = (
     Key("m", "reset", "m", "move offsets", "move the committed offsets of the group", True),
     Key("a", "add", "a", "add member", "start a member that reads in the background", True,
         "local"),
-    Key("x", "end", "x", "stop member", "stop or kill a member that this screen has started", True,
+    Key("x", "end", "x", "stop member", "stop or kill a member that this TUI has started", True,
         "local"),
     Key("d", "delete", "d", "delete", "delete the group", True),
 )  # fmt: skip

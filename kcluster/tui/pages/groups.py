@@ -50,7 +50,7 @@ class Groups(GroupPage[WatchedGroup]):
         return self.chosen()
 
     def watched(self) -> list[tuple[str, int]]:
-        return [tp for group in self.on_screen() for tp in group.partitions]
+        return [tp for group in self.visible_rows() for tp in group.partitions]
 
     # --- rows -----------------------------------------------------------------------------
 
@@ -82,7 +82,7 @@ class Groups(GroupPage[WatchedGroup]):
             self.nothing = "asking the brokers"
         self._longest = max((width_of(clean(each)) for each in self.watch.groups), default=0)
         lines = super().draw(width, height)
-        self._described = frozenset(each.name for each in self.on_screen())
+        self._described = frozenset(each.name for each in self.visible_rows())
         return lines
 
     def _widths(self, width: int) -> tuple[int, int, int]:

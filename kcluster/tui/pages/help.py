@@ -23,7 +23,7 @@ TERMS = (
     ("looks", "a change that is undone between two looks is not seen", "external"),
     ("mouse", "a click does what Enter or the letter does; Shift lets you select text", None),
 )
-"""Explanations of letters and words on the screen. The third value is as `Key.only`."""
+"""Explanations of letters and words in the TUI. The third value is as `Key.only`."""
 
 NAME = 14
 """The width of the column for keys and terms."""

@@ -125,7 +125,7 @@ class Partition(ScrollPage):
                 at = f" {figures.clock(event.at_ms, with_ms=False)}  "
                 texts = wrapped(clean(event.text), width - len(at))
                 rows += labelled((at, "dim"), texts, STYLES.get(event.type, ""))
-        return rows or [((" none since this screen was opened", "dim"),)]
+        return rows or [((" none since this TUI was opened", "dim"),)]
 
     def _picture(self, partition: PartitionStatus, width: int) -> list[Line]:
         assert self.view.snapshot is not None

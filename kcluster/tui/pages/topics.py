@@ -118,7 +118,7 @@ class Topics(ListPage[TopicFigures]):
         )
 
     def watched(self) -> list[tuple[str, int]]:
-        return [(p.topic, p.partition) for topic in self.on_screen() for p in topic.partitions]
+        return [(p.topic, p.partition) for topic in self.visible_rows() for p in topic.partitions]
 
     def _sort(self) -> None:
         self._found.sort(key=lambda topic: (topic.is_internal, ORDERS[self.order](topic)))

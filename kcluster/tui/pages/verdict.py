@@ -19,7 +19,7 @@ NO_FAULT = "Warning: no fault struck while the load ran, so this run says nothin
 
 class Verdict(ScrollPage):
     name = "Result"
-    keys = (Key("q,ctrl+c,enter", "leave", "q", "", "leave the screen"),)
+    keys = (Key("q,ctrl+c,enter", "leave", "q", "", "leave the TUI"),)
 
     def __init__(self, host: Host, leave: Callable[[], object]) -> None:
         super().__init__(host)
@@ -38,14 +38,14 @@ class Verdict(ScrollPage):
             texts = [
                 "The load has stopped writing. It waits until all replicas are in sync, and then"
                 " reads every replica to look for lost records.",
-                "q leaves the screen at once. The result is then printed in the terminal.",
+                "q leaves the TUI at once. The result is then printed in the terminal.",
             ]
         else:
             found = load.report.findings if load.report is not None else []
             texts = [f"{each.text}: {': '.join(each.causes)}" for each in found[:FINDINGS_MAX]]
             if load.report is not None and load.report.faults_struck == 0:
                 texts.insert(0, NO_FAULT)
-            texts.append("q leaves the screen and prints the whole report; esc stays here.")
+            texts.append("q leaves the TUI and prints the whole report; esc stays here.")
         for text in texts:
             rows += [((f" {line}", ""),) for line in wrapped(clean(text), width - 2)]
             rows.append(EMPTY)

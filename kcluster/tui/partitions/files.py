@@ -1,4 +1,4 @@
-"""What the files of a cluster say about one partition: its history and its segments."""
+"""Reads the history and the segments of one partition from the files of a cluster."""
 
 from __future__ import annotations
 

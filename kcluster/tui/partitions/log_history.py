@@ -1,4 +1,4 @@
-"""What events say about the logs of a partition, beyond their present state.
+"""Reads from events what has happened to the logs of a partition.
 
 These are records that a replica has removed, or will have to, after a change of the leader, and how
 many records compaction has left.

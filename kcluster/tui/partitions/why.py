@@ -1,4 +1,4 @@
-"""Why a partition has its leader and its ISR, as `kcluster why` says it, for the TUI."""
+"""Says why a partition has its leader and its ISR, in the words of `kcluster why`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the pages Records and Matches share: their columns, and the thread that reads."""
+"""The pages Records and Matches share these columns, and the thread that reads."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ WIDE: Final = 100
 
 DAY_MS: Final = 86_400_000
 
-DENIED: Final = "the user lacks the right READ on this topic"
+DENIED: Final = "the user lacks the permission READ on this topic"
 
 FORMAT = Key("f", "format", "f", "format", "show contents as text, JSON or bytes")
 COPY = Key("y", "copy", "y", "copy", "copy the record as JSON to the clipboard")
@@ -62,7 +62,7 @@ class RecordList(ListPage[Seen]):
         self._topic_id = ""
         self._format = FORMATS[0]
         self._indexes: list[int] = []
-        """The partitions that the page is about. `_logs` has those whose leaders answer."""
+        """The partitions that the page is about. `_logs` has those whose leaders respond."""
         self._logs: Mapping[int, Extent] = {}
         self._offset_width = OFFSET_MIN
         self._search: Search | None = None

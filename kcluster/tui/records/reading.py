@@ -114,7 +114,7 @@ def read_ranges(
     search: Search | None = None,
     decode: Decode | None = None,
 ) -> Operation[list[Part]]:
-    """Read these ranges. When a leader refuses or does not answer, the reading of its ranges ends
+    """Read these ranges. When a leader refuses or does not respond, the reading of its ranges ends
     early. `is_whole`: keep all bytes of the records."""
     parts = [Part(each, each.offset, each.offset) for each in ranges]
     left = parts

@@ -1,8 +1,8 @@
 """Asks the terminal for its background colour, so that the TUI can use colours that fit it.
 
-The question is OSC 11 of xterm, which not all terminals know. So a second question follows that all
-of them answer: what they are (DA1). When that answer is there, nothing else will come. Between
-question and answer there is time for other work, such as imports.
+The request is OSC 11 of xterm, which not all terminals know. So a second request follows, to which
+all of them respond: what they are (DA1). After that response, nothing else will come. Between
+request and response there is time for other work, such as imports.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ QUERY = b"\x1b]11;?\x1b\\\x1b[c"
 COLOUR = re.compile(rb"\x1b\]11;rgba?:([0-9a-f]+)/([0-9a-f]+)/([0-9a-f]+)", re.IGNORECASE)
 END = re.compile(rb"\x1b\[\?[0-9;]*c")
 RESPONSE_S = 1.0
-"""How long to wait. Terminals answer in less than a millisecond, but they may be far away."""
+"""The longest wait. Terminals respond within a millisecond, but they may be far away."""
 
 
 class Background:
-    """While it is open, the terminal does not show what is typed, or the answer."""
+    """Inside this context, the terminal shows neither what is typed nor its response."""
 
     def __init__(self, terminal: int | None = None) -> None:
         self._terminal = sys.stdin.fileno() if terminal is None else terminal
@@ -37,7 +37,7 @@ class Background:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        # What was typed meanwhile is for the application. But a late answer would look like keys.
+        # What was typed meanwhile is for the application. A late response would look like keys.
         how = termios.TCSADRAIN if self._has_responded else termios.TCSAFLUSH
         termios.tcsetattr(self._terminal, how, self._before)
 

@@ -2,8 +2,8 @@
 //
 // Besides the bytes for the terminal, the server sends JSON lists:
 //   ["file", {name, text}]   a picture, which becomes a download
-//   ["ended", text]          the screen has ended, and why; without this, a connection is lost
-//   ["pong", time]           the answer to ["ping", time]
+//   ["ended", text]          the TUI has ended, and why; without this, a connection is lost
+//   ["pong", time]           the response to ["ping", time]
 "use strict";
 
 const TICK_MS = 1000;
@@ -18,15 +18,15 @@ function show(title, text) {
   if (!notice.open) notice.showModal();
 }
 
-// Loads the page again as soon as the server answers.
+// Loads the page again as soon as the server responds.
 async function reconnect() {
-  show("The connection is lost.", "The screen comes back when kcluster top --web answers again.");
+  show("The connection is lost.", "The TUI comes back when kcluster top --web responds again.");
   for (;;) {
     await new Promise((resolve) => setTimeout(resolve, TICK_MS));
     const signal = AbortSignal.timeout(SILENT_TICKS_MAX * TICK_MS);
-    const answer = await fetch(location.pathname, { signal }).catch(() => null);
-    if (answer?.ok) return location.reload();
-    if (answer?.status === 403) return show("This address is out of date.", await answer.text());
+    const response = await fetch(location.pathname, { signal }).catch(() => null);
+    if (response?.ok) return location.reload();
+    if (response?.status === 403) return show("This address is out of date.", await response.text());
   }
 }
 
@@ -47,7 +47,7 @@ window.WebSocket = class extends WebSocket {
       silentTicks = 0;
       const [kind, content] = typeof data === "string" ? JSON.parse(data) : [];
       if (kind === "file") download(content);
-      if (kind === "ended") show("The screen has ended.", content);
+      if (kind === "ended") show("The TUI has ended.", content);
     });
     this.addEventListener("open", () => document.querySelector("#terminal textarea").focus());
     this.addEventListener("close", () => isOver || reconnect());

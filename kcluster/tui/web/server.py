@@ -34,7 +34,7 @@ TABS_MAX: Final = 8
 MESSAGE_BYTES: Final = 1024 * 1024
 """The largest message of a page, which is a pasted text."""
 HEARTBEAT_S: Final = 15.0
-"""A browser that is silent for so long gets a ping, and has half of this time to answer."""
+"""A browser that is silent for so long gets a ping, and has half of this time to respond."""
 
 
 HEADERS: Final = {
@@ -108,7 +108,7 @@ class Server:
         host = request.headers.get("Host", "").lower()
         if not is_own_host(host, self._names):
             raise web.HTTPForbidden(
-                text="This server does not answer to that name. Use its IP address instead, or"
+                text="This server does not respond to that name. Use its IP address instead, or"
                 " start kcluster top --web with --host and that name.\n"
             )
         origin = request.headers.get("Origin")
@@ -141,7 +141,7 @@ class Server:
         websocket = web.WebSocketResponse(heartbeat=HEARTBEAT_S, max_msg_size=MESSAGE_BYTES)
         await websocket.prepare(request)
         if sum(not each.closed for each in self._sockets) >= TABS_MAX:
-            await _end(websocket, f"{TABS_MAX} tabs show this screen, and no more may. Close one.")
+            await _end(websocket, f"{TABS_MAX} tabs show this TUI, and no more may. Close one.")
             return websocket
         self._sockets.add(websocket)
         try:

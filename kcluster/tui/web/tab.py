@@ -25,7 +25,7 @@ GREETING: Final = b"__GANGLION__\n"
 """The first line of `WebDriver`."""
 COLUMNS_MAX, ROWS_MAX = 1_000, 500
 TEXT_BYTES: Final = 64 * 1024
-"""How much is kept of what the process prints besides its screen, for each of its two streams."""
+"""How much is kept of what the process prints besides the TUI, for each of its two streams."""
 END_S: Final = 5.0
 """How long the process may take to end after its tab is closed. Then it is killed."""
 
@@ -90,7 +90,7 @@ class Tab:
         assert process.stdout is not None and process.stderr is not None
         errors = asyncio.create_task(_last_text(process.stderr))
         with contextlib.suppress(asyncio.IncompleteReadError):
-            await self._pass_screen(process.stdout)
+            await self._pass_packets(process.stdout)
         text = await _last_text(process.stdout) + await errors
         if await process.wait() != 0:
             with contextlib.suppress(OSError):  # the terminal of the server may be gone
@@ -100,7 +100,7 @@ class Tab:
         await self._send(["ended", text])
         await self._socket.close()
 
-    async def _pass_screen(self, stdout: asyncio.StreamReader) -> None:
+    async def _pass_packets(self, stdout: asyncio.StreamReader) -> None:
         await stdout.readuntil(GREETING)
         while True:
             head = await stdout.readexactly(5)

@@ -1,4 +1,4 @@
-"""What is shown over a page and takes all keys until it is answered.
+"""A dialog is shown over a page, and takes all keys until the user closes it.
 
 Menu     choices; one is chosen by its key, or by the arrows and Enter
 Form     several lines of text

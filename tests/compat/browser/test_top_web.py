@@ -176,7 +176,7 @@ def test_q_and_ctrl_c_end_the_screen_of_one_tab(browser: BrowserContext, server:
         screen.press(key)
         screen.until_notice("cluster live is still running")
         with screen.opening():
-            screen.page.get_by_role("button", name="Open the screen again").click()
+            screen.page.get_by_role("button", name="Open the TUI again").click()
 
 
 @pytest.mark.parametrize("state", ["cut", "silent"])

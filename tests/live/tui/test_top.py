@@ -1,4 +1,4 @@
-"""The screen of a real cluster: keys that break it, and what is seen of it."""
+"""The TUI of a real cluster: keys that break it, and what is seen of it."""
 
 from __future__ import annotations
 
@@ -300,7 +300,7 @@ def test_a_supervisor_that_ends_leaves_a_screen_that_says_so(
             await asyncio.to_thread(ok, "down", "-c", "brief")
             # The supervisor stays a zombie of this process, so only its silence shows its end.
             monkeypatch.setattr("kcluster.observe.watch.SILENT_S", 1.0)
-            await screen.until_seen("NO ANSWER")
+            await screen.until_seen("NO RESPONSE")
             await screen.press("q")
             assert app.return_value == "running"
 

@@ -1,4 +1,4 @@
-"""Fixed example groups that the screen has watched for two minutes."""
+"""Fixed example groups that the TUI has watched for two minutes."""
 
 from __future__ import annotations
 

@@ -33,7 +33,7 @@ class Screen:
         self.commands: list[str] = []
         self.copied: list[str] = []
         self.pictures: list[str] = []
-        """The screen each time that awaited text was seen."""
+        """The TUI each time that awaited text was seen."""
         self.view = View("dev")
         self.second = 0
         topic = self.topic
@@ -70,7 +70,7 @@ class Screen:
         ), [])  # fmt: skip
 
     def see(self, size: tuple[int, int], *steps: str | Sequence[str] | Callable[[], object]) -> str:
-        """The screen after these steps: keys to press; text to wait for, in a list; or a call,
+        """The TUI after these steps: keys to press; text to wait for, in a list; or a call,
         which a new snapshot follows."""
 
         async def run() -> str:

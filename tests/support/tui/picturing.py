@@ -18,7 +18,7 @@ GOLDEN = Path(__file__).parents[2] / "tui" / "golden"
 
 
 def text_of(app: Top) -> str:
-    """The text on the screen."""
+    """The text in the TUI."""
     width, height = app.size
     lines = app.screen._compositor.render_strips(app.size)
     text = "\n".join("".join(s.text for s in line).rstrip() for line in lines[:height])
@@ -32,7 +32,7 @@ def draw(view: View, width: int, height: int, dialog: Dialog | None = None) -> l
 
 
 def picture(view: View, size: tuple[int, int], keys: Sequence[str] = ()) -> str:
-    """The screen for this view after `keys` were pressed. There is no cluster."""
+    """The TUI for this view after `keys` were pressed. There is no cluster."""
 
     async def run() -> str:
         app = Top(view)

@@ -1,4 +1,4 @@
-"""The screen of a made-up cluster, whose records can be read."""
+"""The TUI of a made-up cluster, whose records can be read."""
 
 from __future__ import annotations
 

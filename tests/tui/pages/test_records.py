@@ -85,7 +85,7 @@ def test_a_user_who_may_not_read_is_told_so(
     denied = PartitionData(partition_index=0, error_code=ErrorCode.TOPIC_AUTHORIZATION_FAILED)
     response = FetchResponse(responses=[FetchableTopicResponse(topic="made", partitions=[denied])])
     monkeypatch.setattr(screen.topic, "_answer", lambda ask: response)
-    assert "reading" not in screen.see(SMALL, *OPEN_MADE, ["lacks the right READ"])
+    assert "reading" not in screen.see(SMALL, *OPEN_MADE, ["lacks the permission READ"])
 
 
 def test_an_old_message_format_is_named(screen: Screen, monkeypatch: pytest.MonkeyPatch) -> None:
