@@ -9,9 +9,11 @@ import re
 from collections.abc import Iterator, Sequence
 from unittest.mock import Mock
 
+import msgspec
 import pytest
 
 from kcluster.basics import command_hints
+from kcluster.basics.model import COORDINATOR
 from kcluster.client.transport.connect import Target
 from kcluster.observe.snapshot import (
     BrokerStatus,
@@ -26,6 +28,7 @@ from kcluster.observe.watch import Update
 from kcluster.tui.actions import Action
 from kcluster.tui.app import LEAVE_RUNNING, Top
 from kcluster.tui.client_actions import command_line
+from kcluster.tui.overview.event_panel import line_of
 from kcluster.tui.pages.topics import Topics
 from kcluster.tui.topics import actions
 from kcluster.tui.view import View
@@ -193,3 +196,11 @@ def test_the_result_of_an_action_names_the_cluster(monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(app, "do_soon", lambda show: show())
     app.do(Action("kcluster topic delete a", -1, "deleting a", "topic a deleted", Mock()))
     assert "prod: topic a deleted" in shown(app, (80, 24))
+
+
+def test_a_topic_named_coordinator_is_not_taken_for_the_cluster() -> None:
+    view = View("prod", external=Target(ADDRESS))
+    about_cluster = event(1, 0, "broker", "Changed", "changed", process=COORDINATOR)
+    about_topic = msgspec.structs.replace(about_cluster, topic="coordinator")
+    assert " cluster " in plain(line_of(view, about_cluster, 100))
+    assert " coordinator " in plain(line_of(view, about_topic, 100))

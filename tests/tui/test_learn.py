@@ -13,7 +13,7 @@ from textual.pilot import Pilot
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
 from kcluster.observe.watch import Update
 from kcluster.tools.learn import progress
-from kcluster.tools.learn.conditions import Printed
+from kcluster.tools.learn.conditions import Ended, Printed
 from kcluster.tools.learn.course import Course
 from kcluster.tools.learn.files import ENGLISH, SHIPPED, read_all
 from kcluster.tools.learn.lesson import CheckedLesson
@@ -41,7 +41,7 @@ class FakeCommands:
         self.ran: list[str] = []
         self.is_ready, self.is_busy = True, False
         self.running: list[str] = []
-        self.printed: list[Printed] = []
+        self.printed: list[Printed | Ended] = []
 
     def prepare(self, commands: Sequence[str], after: object = None) -> None:
         self.ran += commands
@@ -50,7 +50,7 @@ class FakeCommands:
         self.ran += commands
         return True
 
-    def news(self) -> list[Printed]:
+    def news(self) -> list[Printed | Ended]:
         found, self.printed = self.printed, []
         return found
 
@@ -238,6 +238,24 @@ def test_output_stays_with_the_step_that_has_run_its_command(app: Top) -> None:
     app.view.update(Update(snapshot(isr=[1, 3]), []))
     order = ["commands of step 1", "early line", "late line", "kcluster resume-broker 2"]
     assert sorted(order, key=press(app).index) == order
+
+
+@pytest.mark.parametrize(
+    ("notes", "exit_code", "problem"),
+    [(["no room", "  try: rm"], 1, "no room  try: rm"), ([], -9, "with -9"), (["error: x"], 0, "")],
+)
+def test_the_exit_code_of_a_preparing_command_decides_whether_the_lesson_is_ready(
+    app: Top, notes: list[str], exit_code: int, problem: str
+) -> None:
+    press(app, "7", "enter")
+    commands = page(app)._commands
+    assert isinstance(commands, FakeCommands)
+    command = commands.ran[-1]
+    commands.printed = [Printed(command, line, is_note=True) for line in notes]
+    commands.printed.append(Ended(command, exit_code))
+    app.view.update(Update(snapshot(), []))
+    assert app.view.note.startswith("the lesson is not ready: ") == bool(problem)
+    assert app.view.note.endswith(problem)
 
 
 def test_the_task_warns_on_a_page_that_uses_x_itself(app: Top) -> None:

@@ -101,8 +101,9 @@ def _card(view: View, snapshot: ClusterSnapshot, broker: BrokerStatus, width: in
             first = f":{broker.port} cpu {percent(traffic)} rss {figures.size(broker.rss)}"
         words: Line = ((first, ""),)
     else:
-        end = clean(broker.last_end).replace(" by command", "") or state
-        words = ((end, style), ("   r start   l log", "dim"))
+        end = clean(broker.last_end) or state
+        hints = "  r start  l log"
+        words = ((end, style), (hints if len(end + hints) <= inner else "  r start", "dim"))
     graph = max(4, inner - 17)
     rows = [
         words,

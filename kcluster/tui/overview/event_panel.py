@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 
+from kcluster.basics.model import COORDINATOR
 from kcluster.tui.view import View
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import Line, Row, box, clean, cut, cut_partition, left, width_of
@@ -79,7 +80,8 @@ def line_of(view: View, event: ClusterEvent, width: int, more: int = 0) -> Line:
     row = Row().add(f" {figures.clock(event.at_ms, with_ms=True)} ", "dim")
     row.add(f"{event.type.upper():<11}", style)
     subject = "this TUI" if event.type == COMMAND and event.broker == NO_BROKER else event.subject
-    if view.is_external and subject == "coordinator":
+    about = event.process if event.broker == NO_BROKER else event.broker
+    if view.is_external and not event.topic and about == COORDINATOR:
         subject = "cluster"
     after = f" +{more} more" if more else ""
     text = clean(event.text)

@@ -7,6 +7,7 @@ there, too, unless the page uses it for something else.
 from __future__ import annotations
 
 import time
+from collections import deque
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import ClassVar, Final
@@ -16,7 +17,7 @@ from kcluster.client_core.results import Group
 from kcluster.observe.watch import Update
 from kcluster.tools.learn import progress
 from kcluster.tools.learn.commands import Commands
-from kcluster.tools.learn.conditions import Did, Printed
+from kcluster.tools.learn.conditions import Did, Ended, Printed
 from kcluster.tools.learn.course import Course, Noticed, OpenLesson
 from kcluster.tools.learn.files import read_all, shipped
 from kcluster.tools.learn.lesson import CheckedLesson
@@ -94,6 +95,8 @@ class Learn(ListPage[CheckedLesson]):
         """The commands of this step as they were shown when x has started them."""
         self._preparing: list[str] = []
         """The commands that made the cluster ready for the lesson."""
+        self._preparing_notes: deque[Printed] = deque(maxlen=PRINTED_MAX)
+        """The last lines that those commands have printed on standard error."""
         self._done: Done | None = self.view.done[-1] if self.view.done else None
         """The last key that the course knows of."""
         self._is_listed = False
@@ -287,6 +290,7 @@ class Learn(ListPage[CheckedLesson]):
         before = self._commands
         self._is_listed, self._choice, self._part, self._noticed = False, 0, 0, ""
         self._printed.clear()
+        self._preparing_notes.clear()
         commands = Commands(self.view.name)
         self._earlier = [each for each in (*self._earlier, before) if each and each.is_busy]
         self._commands = commands
@@ -317,6 +321,8 @@ class Learn(ListPage[CheckedLesson]):
         for news in self._commands.news() if self._commands is not None else ():
             if isinstance(news, Printed):
                 self._show_line(news)
+            elif news.exit_code and news.command in self._preparing and self.course.open:
+                self._show_not_ready(news)
             found.append(self.course.happened(news, time.monotonic_ns()))
         self._take_keys()
         found.append(self.course.update(update.snapshot, update.events, time.monotonic_ns()))
@@ -330,9 +336,13 @@ class Learn(ListPage[CheckedLesson]):
             lesson = self.course.open
             if lesson is not None and (step := lesson.step_of.get(printed.command)):
                 self._printed = [*self._printed[1 - PRINTED_MAX :], (step, printed)]
-        elif printed.line.startswith("error: "):
-            problem = printed.line.removeprefix("error: ")
-            self.view.show_note(f"the lesson is not ready: {problem}", "bad")
+        elif printed.is_note:
+            self._preparing_notes.append(printed)
+
+    def _show_not_ready(self, failed: Ended) -> None:
+        notes = (n.line.strip() for n in self._preparing_notes if n.command == failed.command)
+        problem = "  ".join(notes) or f"{failed.command} has ended with {failed.exit_code}"
+        self.view.show_note(f"the lesson is not ready: {problem}", "bad")
 
     def _take_keys(self) -> None:
         """Tell the course of the keys that were pressed since the last call. This comes before each
