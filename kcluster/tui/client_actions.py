@@ -8,7 +8,9 @@ from collections.abc import Callable, Sequence
 from kcluster.basics.command_hints import typed
 from kcluster.client.admin import Admin
 from kcluster.tui.actions import DEFAULT_CLUSTER, TIMEOUT_MS, Action
+from kcluster.tui.page import Host
 from kcluster.tui.view import View
+from kcluster.tui.widgets.dialog import confirm
 
 
 def command_line(view: View, command: str, arguments: Sequence[str], *, after: str = "") -> str:
@@ -31,3 +33,8 @@ def client_action(
             return carry_out(admin)
 
     return Action(command_line(view, command, arguments, after=after), -1, doing, done, act)
+
+
+def do_if_confirmed(host: Host, action: Action, title: str, facts: Sequence[str], yes: str) -> None:
+    """Ask the user, and carry out the action if they choose `yes`."""
+    host.ask(confirm(title, facts, yes, lambda: host.do(action)))

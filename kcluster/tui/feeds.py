@@ -1,7 +1,6 @@
 """Background threads that fetch data for the TUI and pass it to a callback.
 
-carry_out   runs one action in a thread
-work        calls any function in a thread
+work        calls a function in a thread, such as an action
 PageFeed    the data of a page, fetched again and again while the page is shown
 LoadFeed    figures of a checked load, which runs in a child process
 """
@@ -34,21 +33,14 @@ FIGURES_S: Final = 0.4
 """Figures of the load are shown at least this far apart, so that its rate does not flicker."""
 
 
-def start_action(action: Action, ended: Callable[[str, str], object]) -> threading.Thread:
+def start_action(action: Action, ended: Callable[[str, str], object]) -> None:
     """Run the action in a thread, which then calls `ended` with the error, or with "", and with
     what the action has returned if that is text."""
 
-    def act() -> None:
-        try:
-            result = action.carry_out()
-        except KclusterError as problem:
-            ended(problem_text(problem), "")
-        else:
-            ended("", result if isinstance(result, str) else "")
+    def succeeded(result: object) -> None:
+        ended("", result if isinstance(result, str) else "")
 
-    thread = threading.Thread(target=act, name=action.command, daemon=True)
-    thread.start()
-    return thread
+    work(action.carry_out, succeeded, lambda problem: ended(problem, ""), lambda do: do())
 
 
 class PageFeed(threading.Thread):

@@ -56,10 +56,3 @@ class Opening:
         from kcluster.tui.app import Top  # noqa: PLC0415 - it imports Textual
 
         return Top(self._view, self._watch, first=first, is_drawn=is_drawn, ending=ending)
-
-
-def make_top(cluster: str, *, is_read_only: bool = False) -> Top:
-    """The application, for tests without a terminal."""
-    watch = WatchFeed(cluster)
-    watch.start()
-    return Opening(watch, is_read_only=is_read_only).application()

@@ -131,6 +131,18 @@ class View:
         """The kind of the cluster, as in `Key.only`."""
         return "external" if self.is_external else "local"
 
+    @property
+    def brokers(self) -> Sequence[BrokerStatus]:
+        """The brokers of the last snapshot. Like `partitions`, it is empty before the first."""
+        return self.snapshot.brokers if self.snapshot is not None else ()
+
+    @property
+    def partitions(self) -> Sequence[PartitionStatus]:
+        return self.snapshot.partitions if self.snapshot is not None else ()
+
+    def partition(self, topic: str, index: int | None) -> PartitionStatus | None:
+        return self.snapshot.partition(topic, index) if self.snapshot is not None else None
+
     def offered(self, keys: Iterable[Key]) -> list[Key]:
         """Return the keys that are offered for this kind of cluster."""
         return [key for key in keys if key.only in (None, self.kind)]
@@ -259,8 +271,7 @@ class View:
     @property
     def broker(self) -> BrokerStatus | None:
         """The selected broker; None when the coordinator is selected."""
-        brokers = self.snapshot.brokers if self.snapshot is not None else []
-        return next((each for each in brokers if each.id == self.selected), None)
+        return next((broker for broker in self.brokers if broker.id == self.selected), None)
 
     @property
     def selected_name(self) -> str:
@@ -269,21 +280,18 @@ class View:
     @property
     def coordinator_key(self) -> str:
         """The key that selects the coordinator: C when the key 0 selects broker 0."""
-        brokers = self.snapshot.brokers if self.snapshot is not None else []
-        return "C" if any(broker.id == 0 for broker in brokers) else "0"
+        return "C" if any(broker.id == 0 for broker in self.brokers) else "0"
 
     @property
     def selected_state(self) -> str:
-        broker = self.broker
-        if broker is not None:
+        if (broker := self.broker) is not None:
             return broker.state
         return self.snapshot.coordinator.state if self.snapshot is not None else ""
 
     @property
     def digits(self) -> str:
         """The digits that select a broker: 1-3, or 1 where there is one broker."""
-        ids = [each.id for each in self.snapshot.brokers] if self.snapshot is not None else []
-        ids = [id for id in ids if id < 10]
+        ids = [broker.id for broker in self.brokers if broker.id < 10]
         return f"{ids[0]}-{ids[-1]}" if len(ids) > 1 else "".join(map(str, ids))
 
     def _ids(self) -> list[int]:

@@ -17,12 +17,12 @@ from kcluster.client.positions import position
 from kcluster.client.resetting import new_offsets, refuse_active
 from kcluster.client_core.places import From, Place
 from kcluster.client_core.results import GroupMember
-from kcluster.tui.client_actions import client_action, command_line
+from kcluster.tui.client_actions import client_action, command_line, do_if_confirmed
 from kcluster.tui.groups.members import MEMBERS_MAX, StartedMember, StartedMembers
 from kcluster.tui.groups.watch import WatchedGroup
 from kcluster.tui.overview.event_panel import command
 from kcluster.tui.page import Host
-from kcluster.tui.widgets.dialog import Choice, Field, Form, Menu, confirm
+from kcluster.tui.widgets.dialog import Choice, Field, Form, Menu
 from kcluster.tui.widgets.lines import clean
 
 PARTITIONS_SHOWN: Final = 8
@@ -136,10 +136,8 @@ def _look_up(
             host.view, "group reset", arguments, f"moving the offsets of {group.name}",
             f"{group.name}: the offsets of {counted(len(changed), 'partition')} were moved", act,
         )  # fmt: skip
-        host.ask(confirm(
-            f"move the offsets of {group.name}?", preview(committed, changed, deleted),
-            "yes, move them", lambda: host.do(action),
-        ))  # fmt: skip
+        facts = preview(committed, changed, deleted)
+        do_if_confirmed(host, action, f"move the offsets of {group.name}?", facts, "yes, move them")
 
     host.work(look_up, show)
 
@@ -178,11 +176,8 @@ def delete(host: Host, group: WatchedGroup) -> None:
         f"{group.name} was deleted", lambda admin: admin.delete_group(group.name),
     )  # fmt: skip
     committed = group.course.samples[-1].committed if group.course.samples else {}
-    host.ask(confirm(
-        f"delete the group {group.name}?",
-        [f"its committed offsets in {counted(len(committed), 'partition')} cannot be restored"],
-        "yes, delete it", lambda: host.do(action),
-    ))  # fmt: skip
+    fact = f"its committed offsets in {counted(len(committed), 'partition')} cannot be restored"
+    do_if_confirmed(host, action, f"delete the group {group.name}?", [fact], "yes, delete it")
 
 
 # --- members ------------------------------------------------------------------------------
@@ -263,14 +258,13 @@ def end_member(
             )
             return
         member = started[-1]
-    one = member
     ending = "gives back its records" if group.is_shared else "commits its offsets"
     done = "accepted" if group.is_shared else "committed"
-    host.ask(Menu(f"end {one.client_id}, a member of {group.name}", [
+    host.ask(Menu(f"end {member.client_id}, a member of {group.name}", [
         Choice("t", f"stop it: it {ending}, and leaves the group",
-               lambda: _end(host, one, signal.SIGTERM), "x"),
+               lambda: _end(host, member, signal.SIGTERM), "x"),
         Choice("k", f"kill -9: what it has not {done} will be read again",
-               lambda: _end(host, one, signal.SIGKILL), "9"),
+               lambda: _end(host, member, signal.SIGKILL), "9"),
     ]))  # fmt: skip
 
 

@@ -25,10 +25,7 @@ class StartedMember:
         task = client_id, [*arguments, "-c", cluster]
         self._worker: Worker[None] = Worker("member", "kcluster.cli.member.consume", task)
         self._process = self._worker.process
-
-    @property
-    def pid(self) -> int:
-        return self._process.pid
+        self.pid = self._process.pid
 
     @property
     def is_running(self) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from kcluster.basics.model import COORDINATOR, address_text, counted
@@ -272,10 +272,9 @@ def _external_table(view: View, snapshot: ClusterSnapshot, width: int, height: i
     return box("brokers", lines, width, height, symbols, hint=f"n N: {hidden} more" * (hidden > 0))
 
 
-def _shown_in_table(view: View, room: int) -> list[BrokerStatus]:
+def _shown_in_table(view: View, room: int) -> Sequence[BrokerStatus]:
     """The brokers for which there is room, the selected one among them."""
-    assert view.snapshot is not None
-    brokers = view.snapshot.brokers
+    brokers = view.brokers
     at = next((at for at, broker in enumerate(brokers) if broker.id == view.selected), 0)
     first = max(0, min(at - room + 1, len(brokers) - room))
     return brokers[first : first + room]
@@ -290,8 +289,7 @@ def table_row_at(view: View, height: int, y: int, *, with_coordinator: bool) -> 
 
 def card_at(view: View, width: int, x: int) -> int:
     """The broker whose card is at this column."""
-    assert view.snapshot is not None
-    brokers = view.snapshot.brokers
+    brokers = view.brokers
     return brokers[min(x // (width // len(brokers)), len(brokers) - 1)].id
 
 

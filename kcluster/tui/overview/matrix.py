@@ -108,8 +108,7 @@ def _columns(
 ) -> tuple[list[int], int, int, int]:
     """The ids of the brokers that fit, the index of the first one, the width of the names, and the
     width of a cell."""
-    assert view.snapshot is not None
-    ids = [broker.id for broker in view.snapshot.brokers]
+    ids = [broker.id for broker in view.brokers]
     longest = _longest(rows)
     room = inner - 2 - HIGH_WATERMARK
     # The cells get the largest form that fits beside short names. Long names get the rest.
@@ -161,8 +160,7 @@ def _external_rows(
     partition has replicas. So a row lists its replicas in their order, each with its broker.
     Sizes and lags have columns if any is known and there is room. `longest` is the width that
     the names need."""
-    assert view.snapshot is not None
-    known = view.snapshot.brokers
+    known = view.brokers
     digits = max((len(str(each.id)) for each in known), default=1)
     count = max((len(each.replicas) for each in rows), default=1)
     room = inner - 2 - HIGH_WATERMARK - RATE

@@ -283,7 +283,6 @@ def _load(view: View, state: LoadState) -> list[Span]:
 
 def _ending(view: View) -> str:
     """What the load does before its report."""
-    partitions = view.snapshot.partitions if view.snapshot is not None else []
-    if any(partition.is_under_replicated for partition in partitions):
+    if any(partition.is_under_replicated for partition in view.partitions):
         return "waiting for full ISRs"
     return "reading every replica"

@@ -145,8 +145,7 @@ class Groups(GroupPage[WatchedGroup]):
     # --- keys -----------------------------------------------------------------------------
 
     def enter(self) -> None:
-        group = self.chosen()
-        if group is not None:
+        if (group := self.chosen()) is not None:
             self.host.open(OneGroup(self.host, self.watch, self.members, group.name))
 
     def on_reset(self) -> None:

@@ -49,10 +49,9 @@ class Heights(NamedTuple):
 
 def divide(view: View, width: int, height: int) -> Heights:
     """`height` is that of the page."""
-    assert view.snapshot is not None
     screen = height + FRAME
-    count, partitions = len(view.snapshot.brokers), len(view.snapshot.partitions)
-    has_processes = view.snapshot.external is None
+    count, partitions = len(view.brokers), len(view.partitions)
+    has_processes = view.snapshot is not None and view.snapshot.external is None
     has_cards = has_processes and screen >= 30 and 0 < count <= width // brokers.CARD_WIDTH_MIN
     coordinator = 1 if screen >= (30 if has_processes else 20) else 0
     has_row = not coordinator and screen >= 20

@@ -56,13 +56,12 @@ class Partition(ScrollPage):
         return clean(str(self._tp))
 
     def partition(self) -> PartitionStatus | None:
-        snapshot = self.view.snapshot
-        return snapshot.partition(*self._tp) if snapshot is not None else None
+        return self.view.partition(*self._tp)
 
     def watched(self) -> list[tuple[str, int]]:
         """All of the topic, because the page of the records can go on to the others."""
-        found = self.view.snapshot.partitions if self.view.snapshot is not None else []
-        return [self._tp, *((p.topic, p.partition) for p in found if p.topic == self._tp.topic)]
+        of_topic = (p for p in self.view.partitions if p.topic == self._tp.topic)
+        return [self._tp, *((p.topic, p.partition) for p in of_topic)]
 
     def fetch(self) -> PartitionData:
         snapshot, partition = self.view.snapshot, self.partition()

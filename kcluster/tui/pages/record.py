@@ -9,7 +9,7 @@ from kcluster.basics.command_hints import typed
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.places import ConsumerRecord
 from kcluster.observe.files.record_json import json_line
-from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
+from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui.keys import Key
 from kcluster.tui.page import Host
 from kcluster.tui.records.reading import MARKER, Decode, Range, Seen, marker_text, read_ranges
@@ -79,7 +79,7 @@ class Record(ScrollPage):
         return f"{clean(self._topic)}-{self._seen.partition}, offset {self._seen.offset}"
 
     def partition(self) -> PartitionStatus | None:
-        return _partition(self.view.snapshot, self._topic, self._seen.partition)
+        return self.view.partition(self._topic, self._seen.partition)
 
     def text(self, width: int) -> list[Line]:
         if width != self._width:
@@ -143,10 +143,6 @@ def _content(name: str, texts: Iterator[str], before: str = "") -> Iterator[Line
         yield _fact("" if place else name, ("" if place else before) + text)
 
 
-def _partition(snapshot: ClusterSnapshot | None, topic: str, index: int) -> PartitionStatus | None:
-    return snapshot.partition(topic, index) if snapshot is not None else None
-
-
 # --- whole records --------------------------------------------------------------------------
 
 
@@ -163,7 +159,7 @@ def fetch_whole(
     host: Host, topic: str, seen: Seen, decode: Decode | None, then: Callable[[Seen], object]
 ) -> None:
     """Read a record again of which only a part was kept."""
-    partition = _partition(host.view.snapshot, topic, seen.partition)
+    partition = host.view.partition(topic, seen.partition)
     if partition is None:
         host.view.show_note("the topic was deleted", "warn")
         return

@@ -200,9 +200,7 @@ class Records(RecordList):
 
     def on_partition(self, by: int) -> None:
         """Show the next partition alone. All partitions come before the first one."""
-        snapshot = self.view.snapshot
-        found = snapshot.partitions if snapshot is not None else []
-        shown = [None, *(each.partition for each in found if each.topic == self._topic)]
+        shown = [None, *(p.partition for p in self.view.partitions if p.topic == self._topic)]
         place = shown.index(self._partition) if self._partition in shown else 0
         self._partition = shown[(place + by) % len(shown)]
         self._next, self.cursor, self._is_at_end, self._has_begun = None, None, True, False

@@ -249,8 +249,7 @@ class Topics(ListPage[TopicFigures]):
             self.host.open(Schemas(self.host, topic.name))
 
     def enter(self) -> None:
-        topic = self.chosen()
-        if topic is not None:
+        if (topic := self.chosen()) is not None:
             self.host.open_records(topic.name)
 
     def on_create(self) -> None:

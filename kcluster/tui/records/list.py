@@ -252,9 +252,7 @@ class RecordList(ListPage[Seen]):
 
     def partition(self) -> PartitionStatus | None:
         seen = self.chosen()
-        index = seen.partition if seen is not None else self._partition
-        snapshot = self.view.snapshot
-        return snapshot.partition(self._topic, index) if snapshot is not None else None
+        return self.view.partition(self._topic, self._partition if seen is None else seen.partition)
 
     def on_format(self) -> None:
         self._format = FORMATS[(FORMATS.index(self._format) + 1) % len(FORMATS)]

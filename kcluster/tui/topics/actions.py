@@ -25,10 +25,10 @@ from kcluster.supervisor_client.cleanup import clean_up
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect
 from kcluster.tui.actions import TIMEOUT_MS, Action
-from kcluster.tui.client_actions import client_action, command_line
+from kcluster.tui.client_actions import client_action, command_line, do_if_confirmed
 from kcluster.tui.page import Host
 from kcluster.tui.topics.figures import RETENTION, TopicFigures, leader_of
-from kcluster.tui.widgets.dialog import Field, Form, confirm
+from kcluster.tui.widgets.dialog import Field, Form
 from kcluster.wire.records.batches import Header
 
 WRITE_MS: Final = 15_000
@@ -65,8 +65,7 @@ def create(host: Host, created: Callable[[str], object]) -> None:
         name, partitions, replicas, settings = (text.strip() for text in texts)
         if problem := topic_name_problem(name):
             raise ValueError(problem)
-        snapshot = host.view.snapshot
-        if snapshot is not None and any(p.topic == name for p in snapshot.partitions):
+        if any(partition.topic == name for partition in host.view.partitions):
             raise ValueError(f"there is already a topic {name}")
         count, copies = (whole(text) if text else -1 for text in (partitions, replicas))
         if min(count, copies) < -1 or 0 in (count, copies):
@@ -120,10 +119,8 @@ def change(host: Host, topic: TopicFigures, defaults: Mapping[str, str]) -> None
         if topic.records != 0 and _deletes_more(
             {**defaults, **topic.settings}, {**defaults, **new}
         ):
-            host.ask(confirm(
-                f"change {topic.name}?", ["old records may be deleted with these settings"],
-                "yes, change it", lambda: host.do(action),
-            ))  # fmt: skip
+            fact = "old records may be deleted with these settings"
+            do_if_confirmed(host, action, f"change {topic.name}?", [fact], "yes, change it")
         else:
             host.do(action)
 
@@ -157,10 +154,7 @@ def delete(host: Host, topic: TopicFigures) -> None:
     facts = [f"its {records} in {partitions} cannot be restored"]
     if topic.is_internal:
         facts.append("the brokers keep the state of groups or transactions in it")
-    host.ask(confirm(
-        f"delete the topic {topic.name}?", facts,
-        "yes, delete it", lambda: host.do(action),
-    ))  # fmt: skip
+    do_if_confirmed(host, action, f"delete the topic {topic.name}?", facts, "yes, delete it")
 
 
 def clean_up_now(host: Host, topic: TopicFigures) -> None:
@@ -223,15 +217,13 @@ def _ask_to_trim(
     if not count:
         host.view.show_note(f"{name} has no records before {before}")
         return
+    records = f"{counted(count, 'record')} of {name}"
     action = client_action(
         host.view, "topic trim", [name, "--before", before], f"trimming {name}",
-        f"{counted(count, 'record')} of {name} were deleted", act,
+        f"{records} were deleted", act,
     )  # fmt: skip
-    host.ask(confirm(
-        f"delete {counted(count, 'record')} of {name}?",
-        ["they are deleted from every replica and cannot be restored"],
-        "yes, delete them", lambda: host.do(action),
-    ))  # fmt: skip
+    fact = "they are deleted from every replica and cannot be restored"
+    do_if_confirmed(host, action, f"delete {records}?", [fact], "yes, delete them")
 
 
 # --- records ------------------------------------------------------------------------------
@@ -315,14 +307,11 @@ def _write(
         return
 
     def write_tombstone(policy: str) -> None:
-        if "compact" not in policy:
+        if "compact" in policy:
+            fact = f"compaction will delete all records with the key {key[:40]}"
+            do_if_confirmed(host, action, f"write a tombstone to {topic}?", [fact], "yes, write it")
+        else:
             host.do(action)
-            return
-        host.ask(confirm(
-            f"write a tombstone to {topic}?",
-            [f"compaction will delete all records with the key {key[:40]}"],
-            "yes, write it", lambda: host.do(action),
-        ))  # fmt: skip
 
     snapshot = host.view.snapshot
     own = snapshot.topic_settings.get(topic, {}) if snapshot is not None else {}

@@ -32,10 +32,13 @@ def test_records_outlive_a_leader(kcluster: Cluster) -> None:
 
 SCREEN = """
 import asyncio
-from kcluster.tui.start import make_top
+from kcluster.tui.start import Opening
+from kcluster.tui.watch_feed import WatchFeed
 
 async def look():
-    app = make_top("dev", is_read_only=True)
+    watch = WatchFeed("dev")
+    watch.start()
+    app = Opening(watch, is_read_only=True).application()
     async with app.run_test(size=(140, 40)) as pilot:
         while app.view.snapshot is None:
             await pilot.pause(0.1)

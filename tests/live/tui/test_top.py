@@ -16,7 +16,8 @@ from kcluster.basics.model import counted
 from kcluster.observe.snapshot import ReplicaStatus
 from kcluster.tui.app import Top
 from kcluster.tui.pages.groups import Groups
-from kcluster.tui.start import make_top
+from kcluster.tui.start import Opening
+from kcluster.tui.watch_feed import WatchFeed
 from tests.support.commands import program
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
@@ -28,6 +29,13 @@ SEEN_S = 30
 STEP_S = 0.02
 
 Story = Callable[["Screen"], Awaitable[None]]
+
+
+def make_top(cluster: str, *, is_read_only: bool = False) -> Top:
+    """Return the application for this cluster, without a terminal."""
+    watch = WatchFeed(cluster)
+    watch.start()
+    return Opening(watch, is_read_only=is_read_only).application()
 
 
 class Screen:
