@@ -1,1 +1,27 @@
-"""TODO"""
+"""This package has what commands share to read their command line, to connect and to print.
+
+Declaring and reading options:
+loader                 finds the module of a command
+parameters             declares options and arguments, and reads their values
+numbers                reads the values that are numbers, sizes and durations
+options                declares options that several commands have
+start_options          declares the options of `up` and `run`
+broker_settings        checks the broker configs of `up -X`
+defaults               takes option values from config files and environment variables
+
+Choosing and using a cluster:
+precedence             chooses the cluster when several places name one
+connection_options     says how a command connects and authenticates to brokers
+registry_options       says how a command authenticates to a schema registry
+changes                refuses, announces or confirms a change of a cluster with a saved name
+kafka                  opens an Admin, and words its errors
+prestart               starts the supervisor before `up` has parsed its command line
+signal_handlers        handles signals while a command runs
+
+Printing and helping:
+output                 prints data to standard output, and notes and errors to standard error
+table                  lays out a table without importing rich
+suggest                corrects wrong command lines
+foreign_commands       maps the commands and options of other tools to ours
+completion_candidates  finds what a shell offers for completion
+"""

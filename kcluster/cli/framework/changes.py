@@ -40,7 +40,7 @@ READS_WITH: Final = {"group reset": "dry_run"}
 
 CLUSTERS: Final = {"bench compare": ("first", "second"), "copy": ()}
 """The parameters that name the clusters of a command, where that is not -c. For `copy`, only
-`login.side` knows which cluster is the target, and the plan names it."""
+`connection_options.side` knows which cluster is the target, and the plan names it."""
 
 QUESTIONS: Final[dict[str, Callable[..., str]]] = {
     "topic delete": lambda names, **_: f"delete topic {', '.join(names)} and all records",

@@ -33,8 +33,9 @@ def commands(name: str = "") -> Any:
     """The command `kcluster`, with the commands in the module of `name`, because importing all
     modules takes long. It has all commands when there is none of that name.
 
-    All commands also have the option --quiet, and those that take addresses the options of `login`.
-    Before a command runs, `precedence` chooses its cluster, and `changes` may refuse it.
+    All commands also have the option --quiet, and those that take addresses have the
+    `connection_options`. Before a command runs, `precedence` chooses its cluster, and `changes` may
+    refuse it.
     """
     app = typer.Typer(
         name="kcluster",

@@ -1,7 +1,7 @@
 """Suggestions for command lines that are not valid.
 
-A suggestion is found among the names that other tools use (`elsewhere.py`), and among names with a
-similar spelling:
+A suggestion is found among the names that other tools use (`foreign_commands`), and among names
+with a similar spelling:
 
     kcluster kill 2            ->  kcluster kill-broker 2
     kcluster topic lst         ->  kcluster topic ls

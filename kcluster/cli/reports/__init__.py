@@ -1,1 +1,11 @@
-"""TODO"""
+"""This package prints the progress and the results of operations for the commands.
+
+verdict          the verdict of a load, in each format
+copy             the plan, the progress and the result of `copy`
+lesson           a lesson as plain text
+recovery         the progress of log recovery while brokers start
+search_progress  the progress of `consume --grep`
+settings         the settings of a topic or a group
+share_group      the records in flight of a share group
+waiting          the reason why a command waits
+"""
