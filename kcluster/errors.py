@@ -13,7 +13,7 @@
     +-- RemoteProtocolError     a peer sent bytes that violate the protocol
     +-- CorruptLogError         the content of a file is damaged
     +-- DiskError               a disk operation failed
-    +-- ApiError                a request was answered with a Kafka error code
+    +-- ApiError                a response has a Kafka error code
         +-- TransactionAborted  run the transaction again, with the same producer
         +-- ProducerFailed      a transactional producer cannot go on: create a new one
             +-- ProducerFenced  its transactional id has another producer, or it was too slow

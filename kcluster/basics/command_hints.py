@@ -1,4 +1,4 @@
-"""Adapts the commands in hints, errors and on the screen, so that the user can copy and run them.
+"""Adapts the commands in hints, errors and the TUI, so that the user can copy and run them.
 
 Texts name a command simply as `kcluster status`. Before a text is printed, `typed` replaces that by
 the command line that works here, such as `.venv/bin/kcluster status -c orders`: with the path when
@@ -76,8 +76,8 @@ CONNECTION_OPTIONS = ("--tls", "--ca", "--user", "--password-file", "--client-co
 
 _target: tuple[str, ...] = ()
 """The options -c or -b of this command line."""
-_login: tuple[str, ...] = ()
-"""The options of LOGIN of this command line, with their values."""
+_connection: tuple[str, ...] = ()
+"""The CONNECTION_OPTIONS of this command line, with their values."""
 _registry: tuple[str, ...] = ()
 """The options --registry... of this command line, without the credentials in the URL."""
 _has_file = False
@@ -100,20 +100,20 @@ def remember(arguments: Sequence[str]) -> None:
 
     The cluster is a guess for the errors of a command line that Click refuses. `remember_target`
     replaces it before a command runs."""
-    global _login, _registry, _is_saved  # noqa: PLW0603 - one command line for each process
+    global _connection, _registry, _is_saved  # noqa: PLW0603 - one command line for each process
     _is_saved = False
-    _login = _registry = ()
+    _connection = _registry = ()
     command = next((word for word in arguments if not word.startswith("-")), "")
     for place, word in enumerate(arguments if command in WITH_BOOTSTRAP else ()):
         if word.partition("=")[0] in CONNECTION_OPTIONS:
             has_value = word != "--tls" and "=" not in word
-            _login += tuple(arguments[place : place + 1 + has_value])
+            _connection += tuple(arguments[place : place + 1 + has_value])
         elif word.startswith("--registry"):
             words = arguments[place : place + 1 + ("=" not in word)]
             _registry += tuple(map(without_password, words))
     remember_target(
         _given(arguments, "b", "--bootstrap") or _given(arguments, "c", "--cluster"),
-        has_file=any(word.startswith("--client-config") for word in _login),
+        has_file=any(word.startswith("--client-config") for word in _connection),
     )
 
 
@@ -209,7 +209,7 @@ def _with_target(name: str, command: str) -> str:
     if name in GROUPS:
         below = re.match(r" [a-z-]+", command[end:])
         end += below.end() if below is not None else 0
-    added = (*_target_for(name, options), *_login_for(name, options))
+    added = (*_target_for(name, options), *_connection_for(name, options))
     if name in WITH_REGISTRY and not re.search(" --(registry|help)", options):
         added += _registry
     return f"{command[:end]} {shlex.join(added)}{command[end:]}" if added else command
@@ -228,11 +228,11 @@ def _target_for(name: str, command: str) -> tuple[str, ...]:
     return _target
 
 
-def _login_for(name: str, command: str) -> tuple[str, ...]:
+def _connection_for(name: str, command: str) -> tuple[str, ...]:
     has_one = any(f" {option}" in command for option in (*CONNECTION_OPTIONS, "--help"))
     # Few users may read the ACLs, and the owner of a local cluster needs no user for it.
     is_for_owner = name == "acl" and is_local()
-    return () if has_one or is_for_owner or name not in WITH_BOOTSTRAP else _login
+    return () if has_one or is_for_owner or name not in WITH_BOOTSTRAP else _connection
 
 
 @functools.cache

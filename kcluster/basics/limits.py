@@ -17,7 +17,7 @@ class Limits(msgspec.Struct, frozen=True):
     header_tagged_fields: int = 16
     """Tagged fields in the header of a request."""
     requests_in_flight: int = 8
-    """Requests of one connection that are not answered yet. The broker reads no further ones."""
+    """Requests of one connection that have no response yet. The broker reads no further ones."""
     silent_ms: int = 10_000
     """When a broker has `max.connections`, a new one replaces a connection that has sent nothing
     for this time."""

@@ -1,4 +1,4 @@
-"""Reads numbers, sizes and durations as users type them, on the command line and on the screen.
+"""Reads numbers, sizes and durations as users type them, on the command line and in the TUI.
 
 counts      1000   1_000   1k   1.5M                k, M, G, T are thousands
 sizes       65536  64k     64KB  64KiB  1.5G        k, M, G, T are 1024 each

@@ -56,7 +56,7 @@ def run(arguments: list[str]) -> int:
         from kcluster.cli.framework import prestart
 
         prestart.launch()
-    # Whoever ignores it hands that on, and the exit codes of our children would be lost.
+    # A parent that ignores SIGCHLD hands that on, and the exit codes of our children would be lost.
     import signal
 
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
@@ -150,9 +150,9 @@ def _dispatch(command: str, arguments: list[str], program: list[str]) -> int:
 
 
 def _refused(problem: Any, arguments: list[str], root: Any) -> UsageError:
-    """The error for a command line that click refuses.
+    """Return the error for a command line that Click refuses.
 
-    It suggests a corrected command line when one can be found.
+    The error suggests a corrected command line when one can be found.
     """
     from kcluster.cli.framework import suggest
     from kcluster.errors import UsageError
@@ -180,7 +180,7 @@ def _refused(problem: Any, arguments: list[str], root: Any) -> UsageError:
 
 
 def _defaults(root: Any, command: str, arguments: list[str]) -> dict[str, Any]:
-    """Arguments for click with the option values from config files and environment variables."""
+    """Return the arguments that give Click the values from config files and the environment."""
     options = arguments[: arguments.index("--")] if "--" in arguments else arguments
     if not {"-h", "--help"}.isdisjoint(options):
         return {}  # help needs no values, and would list an environment variable for each option

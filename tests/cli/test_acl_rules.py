@@ -85,7 +85,7 @@ def test_a_resource_is_a_topic_unless_its_type_is_named() -> None:
         ({"topics": ["a"]}, "nobody is named"),
         ({"topics": ["a"], "allowed": ["User: "]}, "names no user"),
         ({"topics": ["a"], "allowed": ["u"], "operations": ["raed"]}, "is no operation"),
-        ({"groups": ["a"], "allowed": ["u"], "operations": ["write"]}, "no right to write a group"),
+        ({"groups": ["a"], "allowed": ["u"], "operations": ["write"]}, "no permission to write a"),
         ({"topics": ["ord*"], "allowed": ["u"]}, "no topic has a name like 'ord"),
         ({"topics": ["a,b"], "allowed": ["u"]}, "no topic has a name like 'a,b'"),
         ({"topics": ["a"], "allowed": ["u"], "allowed_hosts": ["localhost"]}, "no.* IP address"),

@@ -43,8 +43,8 @@ app = typer.Typer(
     help="""Allow and deny users to do something.
 
 ACLs hold in a cluster that was started with --acls. There, users may only do what an ACL allows
-them, except for the super user admin. A denial counts more than a permission. Without sign-in,
-every client is the user ANONYMOUS.
+them, except for the super user admin. A denial counts more than a permission. Without
+authentication, every client is the user ANONYMOUS.
 """,
     no_args_is_help=True,
 )

@@ -95,7 +95,7 @@ def rules(chosen: Chosen) -> list[Acl]:
             if operation not in (*OPERATIONS[kind], Operation.ALL):
                 possible = ", ".join(word(each) for each in OPERATIONS[kind])
                 raise _problem(
-                    f"there is no right to {word(operation)} a {word(kind)}",
+                    f"there is no permission to {word(operation)} a {word(kind)}",
                     f"possible operations: {possible}",
                 )
     return _product(chosen, chosen.resources, operations)

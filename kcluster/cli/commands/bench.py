@@ -51,7 +51,11 @@ def produce(
         "--connections N", "Connections for each partition.", 1, min=1, max=100
     ),
     in_flight: int = option(
-        "--in-flight N", "Requests that a connection may have unanswered.", 5, min=1, max=1000
+        "--in-flight N",
+        "Requests of a connection that may await their response.",
+        5,
+        min=1,
+        max=1000,
     ),
     replication_factor: int = option(
         "-r N", "Replicas of each partition; -1 for the cluster's default.", -1

@@ -81,7 +81,7 @@ def end(name: str, timeout_ms: int = 30_000, *, is_forced: bool = False) -> None
     """Stop a cluster. When this returns, the cluster can be started again.
 
     `is_forced` kills the server processes at once. This also works when the supervisor does not
-    answer, or has ended before its servers.
+    respond, or has ended before its servers.
     """
     directory = locate(name)
     pid = holder(directory)
@@ -102,7 +102,7 @@ def _await_release(directory: Path, pid: int | None) -> None:
     """Wait until the supervisor `pid` has released its lock on the cluster's directory and closed
     its log, so that the disk can be unmounted.
 
-    The supervisor does so after it has answered the request to stop.
+    The supervisor does so after it has responded to the request to stop.
     """
     import time
 

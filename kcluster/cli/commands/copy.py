@@ -144,12 +144,14 @@ def copy(
 
 @contextmanager
 def _with_our_options() -> Iterator[None]:
-    """Replace hints about the options with which other commands sign in."""
+    """Replace hints about the options with which other commands authenticate."""
     try:
         yield
     except UsageError as error:
         if isinstance(error.hint, ConnectionOptions):
-            error.hint = "the settings of TLS and the sign-in in --from-config or --to-config FILE"
+            error.hint = (
+                "the settings of TLS and authentication in --from-config or --to-config FILE"
+            )
         raise
 
 

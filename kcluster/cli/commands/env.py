@@ -47,7 +47,7 @@ def env(
     cluster: ClusterName = DEFAULT_CLUSTER,
     shell: Shell | None = option("--shell", "Shell whose syntax to print ($SHELL by default)."),
     user: str | None = option(
-        "--user NAME", "User that signs in (admin by default, if the cluster has sign-in)."
+        "--user NAME", "User that authenticates (admin by default, if the cluster requires it)."
     ),
     client: Client | None = option(
         "--for", "Print settings to paste into a program, in its language."
@@ -56,10 +56,11 @@ def env(
 ) -> None:
     """Print environment variables or settings for programs.
 
-    KAFKA_BOOTSTRAP_SERVERS has the bootstrap address for Kafka clients. With TLS and sign-in, there
-    are also KAFKA_SECURITY_PROTOCOL, KAFKA_SSL_CA_LOCATION, KAFKA_SASL_MECHANISM,
-    KAFKA_SASL_USERNAME and KAFKA_SASL_PASSWORD. SCHEMA_REGISTRY_URL has the address of a schema
-    registry. With the other variables, all kcluster commands in the same shell use this cluster.
+    KAFKA_BOOTSTRAP_SERVERS has the bootstrap address for Kafka clients. With TLS and
+    authentication, there are also KAFKA_SECURITY_PROTOCOL, KAFKA_SSL_CA_LOCATION,
+    KAFKA_SASL_MECHANISM, KAFKA_SASL_USERNAME and KAFKA_SASL_PASSWORD. SCHEMA_REGISTRY_URL has the
+    address of a schema registry. With the other variables, all kcluster commands in the same shell
+    use this cluster.
 
     --for prints the settings of Kafka's own clients (java), kafka-python, KafkaJS (node), franz-go
     or librdkafka, which the clients for most other languages use.

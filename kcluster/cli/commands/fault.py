@@ -136,9 +136,9 @@ def clients(
     drop: Drop = False,
     delay: Delay = None,
     rate: Rate = None,
-    close: bool = flag("--close", "Close connections in the middle of an answer."),
+    close: bool = flag("--close", "Close connections in the middle of a response."),
     only: str = option(
-        "--only requests|answers", "Affect only requests, or only their answers.", default=""
+        "--only requests|answers", "Affect only requests, or only their responses.", default=""
     ),
     share: Share = None,
     for_time: ForTime = None,
@@ -146,7 +146,7 @@ def clients(
 ) -> None:
     """Lose or delay what clients and brokers send each other.
 
-    A client whose answer is lost does not know whether its request was carried out. TCP transfers
+    A client whose response is lost does not know whether its request was carried out. TCP transfers
     all bytes in order or none, so a connection stands still after a loss, until the fault ends.
 
     \b
@@ -181,9 +181,9 @@ def request(
     error: str = option(
         "--error NAME", "The error, such as NOT_LEADER_OR_FOLLOWER or 6.", default=""
     ),
-    delay: str | None = option("--delay TIME", "Answer this much later."),
-    no_answer: bool = flag("--no-answer", "Never answer, so that the client has to give up."),
-    close: bool = flag("--close", "Close the connection in place of an answer."),
+    delay: str | None = option("--delay TIME", "Respond this much later."),
+    no_answer: bool = flag("--no-answer", "Never respond, so that the client has to give up."),
+    close: bool = flag("--close", "Close the connection in place of a response."),
     after: bool = flag("--after", "Let the request take effect first."),
     first: int = option("--first N", "Begin with the N-th request.", 1, min=1),
     times: int | None = option("--times N", "End the fault after N requests.", min=1),
@@ -191,7 +191,7 @@ def request(
     for_time: ForTime = None,
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
-    """Answer requests with an error, late, or not at all.
+    """Respond to requests with an error, late, or not at all.
 
     Without the ids of brokers, all brokers do so, and each counts the requests that it receives.
     Without --after, a request fails before it takes effect.

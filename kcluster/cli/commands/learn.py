@@ -1,4 +1,4 @@
-"""`kcluster learn`: the course, on the page Learn of the screen."""
+"""`kcluster learn`: the course, on the page Learn of the TUI."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def learn(
     cluster: ClusterName = DEFAULT_CLUSTER,
     lessons: Path | None = option("--lessons DIR", "Use the lessons in this directory."),
     is_list: bool = flag("--list", "List the lessons, and which ones you have finished."),
-    text: bool = flag("--text", "Carry out the lessons as plain text, without the screen."),
+    text: bool = flag("--text", "Carry out the lessons as plain text, without the TUI."),
     ascii: bool = flag("--ascii", "Draw with ASCII characters only."),
 ) -> None:
     """Learn in short lessons how Kafka works, on a real cluster.
@@ -68,7 +68,7 @@ def learn(
         return
     problem = why_no_tui()
     if problem:
-        raise UsageError("the screen needs a terminal", problem, "kcluster learn --text")
+        raise UsageError("the TUI needs a terminal", problem, "kcluster learn --text")
     name = _usable(cluster)
     from kcluster.tui.pages.learn import Learn
 

@@ -152,7 +152,7 @@ class ClusterCollector:
             self._groups = self._described()
 
     def _described(self) -> list[Group]:
-        """The current groups, or the last known ones if no broker answers."""
+        """Return the current groups, or the last known ones if no broker responds."""
         from kcluster.cli.framework.kafka import coordinators_admin
 
         with contextlib.suppress(KclusterError), coordinators_admin(self._cluster) as admin:

@@ -92,7 +92,7 @@ def status(
         with following():
             _watch(cluster, external, output_format)
     with _snapshots(cluster, external) as next_snapshot:
-        asked_s = time.monotonic()
+        requested_s = time.monotonic()
         snapshot = next_snapshot()
         deadline = RecoveryDeadline(time.monotonic(), timeout_s)
         while wait_healthy and not snapshot.is_healthy:
@@ -104,8 +104,8 @@ def status(
                     f"kcluster status -c {cluster}" if external is None else "kcluster status",
                 )
             # Large responses take the brokers time that they need to recover.
-            time.sleep(min(max(HEALTHY_POLL_S, time.monotonic() - asked_s), HEALTHY_POLL_MAX_S))
-            asked_s = time.monotonic()
+            time.sleep(min(max(HEALTHY_POLL_S, time.monotonic() - requested_s), HEALTHY_POLL_MAX_S))
+            requested_s = time.monotonic()
             snapshot = next_snapshot()
     _print(snapshot, output_format)
     return 0 if snapshot.is_healthy else EXIT_UNHEALTHY
@@ -270,7 +270,7 @@ def _external_brokers(snapshot: ClusterSnapshot, silent: Container[int], *, is_w
     columns = ["ID", "STATE", "ADDRESS", "LEADS", "REPLICAS", "SIZE", "MAX LAG", "RACK",
                "DISK USED", "DISK FREE"]  # fmt: skip
     rows = [
-        [each.id, "no answer" if each.id in silent else each.state,
+        [each.id, "no response" if each.id in silent else each.state,
          address_text(each.host, each.port) if each.host else None, each.leads, each.replicas,
          _size(each.size), each.max_lag, each.rack,
          *((_size(each.disk_used), _size(each.disk_free)) if is_wide else (None, None))]

@@ -1,4 +1,4 @@
-"""`kcluster top`: open the interactive screen of a cluster."""
+"""`kcluster top`: open the TUI of a cluster."""
 
 from __future__ import annotations
 
@@ -57,10 +57,10 @@ def top(
     allow_changes: bool = flag(
         "--allow-changes", "With --bootstrap, enable the keys that change topics and groups."
     ),
-    refresh: str = option("--refresh TIME", "Time between two updates of the screen.", "250ms"),
+    refresh: str = option("--refresh TIME", "Time between two updates of the TUI.", "250ms"),
     ascii: bool = flag("--ascii", "Draw with ASCII characters only."),
     mouse: bool = option("--mouse/--no-mouse", "Whether clicks and the wheel work.", default=True),
-    web: bool = flag("--web", "Serve the screen to a browser, and print its address."),
+    web: bool = flag("--web", "Serve the TUI to a browser, and print its address."),
     host: str | None = option(
         "--host ADDRESS", "Address on which --web listens (127.0.0.1); others need --read-only."
     ),
@@ -68,9 +68,9 @@ def top(
         "--port PORT", "Port on which --web listens (any free one).", min=0, max=65535
     ),
 ) -> None:
-    """Open the live screen of a cluster.
+    """Open the TUI, a live view of a cluster.
 
-    The screen shows brokers, partitions, segments, in-sync replicas, lag and events, and has keys
+    The TUI shows brokers, partitions, segments, in-sync replicas, lag and events, and has keys
     to kill, pause and restart brokers. Press ? for the list of keys. To select text with the mouse,
     hold Shift, or use --no-mouse.
 
@@ -99,7 +99,7 @@ def top(
     problem = "" if web or IS_TAB else why_no_tui()
     if problem:
         raise UsageError(
-            "the screen needs a terminal",
+            "the TUI needs a terminal",
             problem,
             f"kcluster status --watch{cluster_option(cluster) if external is None else ''}",
         )
@@ -161,7 +161,7 @@ def show(
             from kcluster.tui.watch_feed import WatchFeed
 
             watch = WatchFeed(cluster, interval_ms, external=external)
-            watch.start()  # the cluster answers while we import
+            watch.start()  # the cluster responds while we import
             from kcluster.tui.first_picture import FirstPicture
             from kcluster.tui.start import Opening
             from kcluster.tui.widgets.colours import DARK, fitting
@@ -189,7 +189,7 @@ def _conclude(app: Top, ending: TuiEnding, cluster: str, *, is_external: bool) -
 
     if app.return_code:
         raise UsageError(
-            "the screen was closed by a bug in kcluster",
+            "the TUI was closed by a bug in kcluster",
             "the cluster is still running",
             f"kcluster status{'' if is_external else cluster_option(cluster)}",
         )
@@ -209,7 +209,7 @@ def _conclude(app: Top, ending: TuiEnding, cluster: str, *, is_external: bool) -
 
 
 def _print_verdict(load: LoadFeed, ending: TuiEnding) -> None:
-    """Wait until the load that the user started on the screen ends, and print its report.
+    """Wait until the load that the user started in the TUI ends, and print its report.
 
     The report is that of `kcluster load`.
     """

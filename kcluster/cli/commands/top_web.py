@@ -38,7 +38,7 @@ def serve(name: str, host: str | None, port: int | None, *, is_read_only: bool) 
 
         def announce() -> None:
             output.data(f"http://{address_text(host, port)}/{server.token}")
-            may = "read all records" if is_read_only else "do all that the screen can do"
+            may = "read all records" if is_read_only else "do all that the TUI can do"
             output.note(f"open this address in a browser; whoever has it can {may}")
             if not bound.is_loopback:
                 output.note("other machines can connect, and the connection is not encrypted")

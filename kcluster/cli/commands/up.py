@@ -112,7 +112,7 @@ def up(
     detach: bool = flag(
         "-d, --detach", "Run in the background; return when the cluster accepts writes."
     ),
-    no_tui: bool = flag("--no-tui", "Stay in the foreground without opening the screen."),
+    no_tui: bool = flag("--no-tui", "Stay in the foreground without opening the TUI."),
     restart: str | None = option(
         "--restart no|on-failure|always",
         "When to restart a server process that has ended (on-failure by default).",
@@ -142,10 +142,10 @@ def up(
         callback=defaults.take_file,
     ),
 ) -> int:
-    """Start a cluster and open its screen.
+    """Start a cluster and open its TUI.
 
-    The screen is that of `kcluster top`. When you leave it, it asks whether the cluster shall keep
-    running. With --no-tui, or without a terminal, no screen opens: the command stays in the
+    The TUI is that of `kcluster top`. When you leave it, it asks whether the cluster shall keep
+    running. With --no-tui, or without a terminal, no TUI opens: the command stays in the
     foreground, and Ctrl-C stops the cluster. A cluster that was started before keeps its data and
     its options.
 

@@ -38,8 +38,8 @@ app = typer.Typer(
     name="user",
     help="""Add and remove users, and change their passwords.
 
-Clients sign in as a user with SCRAM-SHA-256, SCRAM-SHA-512 or PLAIN, when the cluster has these
-mechanisms. The user `admin` is always there, and may do everything.
+Clients authenticate as a user with SCRAM-SHA-256, SCRAM-SHA-512 or PLAIN, when the cluster has
+these mechanisms. The user `admin` is always there, and may do everything.
 
 Each password is also in a file that only you can read, for `kcluster env` and your own programs.
 """,
@@ -98,7 +98,7 @@ def password(
 ) -> None:
     """Give a user a new password.
 
-    Clients that have signed in with the old one stay connected.
+    Clients that have authenticated with the old one stay connected.
 
     \b
     kcluster user password alice
@@ -113,7 +113,7 @@ def password(
 def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists = False) -> None:
     """Remove a user.
 
-    Clients that have signed in as this user stay connected.
+    Clients that have authenticated as this user stay connected.
 
     \b
     kcluster user rm alice
@@ -121,7 +121,7 @@ def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists =
     if name == passwords.ADMIN:
         raise UsageError(
             f"{name} cannot be removed",
-            "a cluster with sign-in always has this user",
+            "a cluster with authentication always has this user",
             naming("user password", name, where(cluster, None)),
         )
     with _changing(name, cluster) as admin:
@@ -200,13 +200,13 @@ def _check_exists(name: str, users: Collection[str], cluster: str) -> None:
 def _set_password(admin: Admin, cluster: str, name: str, password: str) -> None:
     """Give the user credentials for all mechanisms, and write the password to its file."""
     admin.upsert_user_scram_credentials(name, password)
-    directory, known = recorded_cluster(cluster)
+    directory, cluster_file = recorded_cluster(cluster)
     passwords.write_password(security_dir(directory), name, password)
     file = passwords.password_file(security_dir(directory), name)
     output.tick(f"user {name} has the password in {file}")
     if not name.isascii():
         output.note(
-            f"{name} can sign in only with PLAIN: as in Kafka, SCRAM needs a user name in ASCII"
+            f"{name} can authenticate only with PLAIN: as in Kafka, SCRAM needs a name in ASCII"
         )
-    if not set(WITH_PASSWORD) & set(known.security.mechanisms):
-        output.note("nobody can sign in with a password yet; that needs kcluster up --auth scram")
+    if not set(WITH_PASSWORD) & set(cluster_file.security.mechanisms):
+        output.note("nobody can authenticate with a password without kcluster up --auth scram")

@@ -255,7 +255,7 @@ def _refuse_group(name: str, cluster: str) -> None:
 
 
 def _live_groups(cluster: str) -> list[str] | None:
-    """The groups of a running cluster; None when it does not answer."""
+    """Return the groups of a running cluster, or None when it does not respond."""
     from kcluster.client.admin import Admin
 
     try:

@@ -66,7 +66,7 @@ def options(
         "Certificates to trust, as PEM, instead of the system's; implies --tls.",
         callback=_note,
     ),
-    user: str | None = option("--user NAME", "Sign in as this user.", callback=_note),
+    user: str | None = option("--user NAME", "Authenticate as this user.", callback=_note),
     password_file: str | None = option(
         "--password-file FILE",
         "File with the user's password. A user that kcluster has made needs none.",
@@ -86,7 +86,7 @@ def registry_options(
         "--registry-ca FILE", "Certificates to trust for the registry, as PEM.", callback=_note
     ),
     registry_user: str | None = option(
-        "--registry-user NAME", "Sign in to the registry as this user.", callback=_note
+        "--registry-user NAME", "Authenticate to the registry as this user.", callback=_note
     ),
     registry_password_file: str | None = option(
         "--registry-password-file FILE", "File with the password of that user.", callback=_note
@@ -176,7 +176,7 @@ def external(
         if _given or new is not None:
             saving = "save-read-only" if new and new.is_read_only else "save"
             name = next(iter(_given), saving).replace("_", "-")
-            why = "a cluster of this machine has a name, and is shown without a sign-in"
+            why = "a cluster of this machine has a name, and is shown without authentication"
             raise InvalidInput(f"--{name} needs --bootstrap", why, "-b HOST:PORT")
         return cluster, None
     to = target(cluster, bootstrap)
@@ -262,7 +262,7 @@ def _save(new: NewName, cluster: str, to: Target, url: str | None) -> None:
         values["registry"], user, password = split_url(values["registry"])
         if user or password:
             output.note(
-                "the sign-in in the URL of the registry is not saved; --registry-user and"
+                "the credentials in the URL of the registry are not saved; --registry-user and"
                 " --registry-password-file are"
             )
     for key in [key for key in values if key.endswith(("ca", "password_file", "client_config"))]:

@@ -1,4 +1,4 @@
-"""What commands share when they use Admin: connecting, finding topics by name, wording errors."""
+"""Opens an Admin for a command, finds topics by their names, and words the errors of Kafka."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ from kcluster.errors import (
 
 @contextmanager
 def local_admin(cluster: str, what: str, hint: str) -> Iterator[Admin]:
-    """An Admin for a command that works only with a cluster of this machine. An ApiError in the
-    `with` block becomes a UsageError that says `what` failed."""
+    """Open an Admin for a command that works only with a cluster of this machine. An ApiError in
+    the `with` block becomes a UsageError that says `what` failed."""
     with waiting.shown(), admin_for(Target(cluster=cluster)) as admin:
         try:
             yield admin
@@ -44,8 +44,8 @@ def local_admin(cluster: str, what: str, hint: str) -> Iterator[Admin]:
 
 @contextmanager
 def admin_of(cluster: str, bootstrap: str | None) -> Iterator[Admin]:
-    """An Admin for the cluster at `bootstrap`, or for `cluster` if that is None. An ApiError that
-    the `with` block does not handle becomes a UsageError."""
+    """Open an Admin for the cluster at `bootstrap`, or for `cluster` if that is None. An ApiError
+    that the `with` block does not handle becomes a UsageError."""
     with waiting.shown(), _admin(cluster, bootstrap, OPERATION_MS) as admin:
         try:
             yield admin
@@ -102,8 +102,8 @@ def unless_missing(topic: str, *, is_wanted: bool) -> Iterator[None]:
 def coordinators_admin(
     cluster: str, bootstrap: str | None = None, subject: str = "consumer groups"
 ) -> Iterator[Admin]:
-    """An Admin for consumer groups, or for transactions, which `subject` says. An ApiError in the
-    `with` block becomes a UsageError."""
+    """Open an Admin for consumer groups, or for transactions, which `subject` says. An ApiError
+    in the `with` block becomes a UsageError."""
     with waiting.shown(), _admin(cluster, bootstrap, GROUPS_MS) as admin:
         try:
             yield admin

@@ -30,8 +30,8 @@ MODULES: Final = {
 
 
 def commands(name: str = "") -> Any:
-    """The command `kcluster`, with the commands in the module of `name`, because importing all
-    modules takes long. It has all commands when there is none of that name.
+    """Return the root command. It has only the commands in the module of `name`, because
+    importing all modules takes long, or all commands when there is none of that name.
 
     All commands also have the option --quiet, and those that take addresses have the
     `connection_options`. Before a command runs, `precedence` chooses its cluster, and `changes` may
@@ -48,7 +48,7 @@ def commands(name: str = "") -> Any:
     )
     app.callback()(lambda: None)  # without it, Typer makes no group of a single command
     wanted = [name] if name in COMMANDS else COMMANDS
-    for module in dict.fromkeys(MODULES.get(each, each) for each in wanted):
+    for module in dict.fromkeys(MODULES.get(command, command) for command in wanted):
         app.add_typer(importlib.import_module(f"kcluster.cli.commands.{module}").app)
     additions: parameters.Additions = {
         **dict.fromkeys(changes.QUESTIONS, changes.options),

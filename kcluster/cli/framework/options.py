@@ -42,7 +42,7 @@ Decodes = Annotated[
 
 SaveAs = Annotated[
     str | None,
-    shared("--save NAME", "Remember the address and how to sign in, so that -c NAME means them."),
+    shared("--save NAME", "Remember the address and how to authenticate, for use with -c NAME."),
 ]
 
 SaveReadOnlyAs = Annotated[

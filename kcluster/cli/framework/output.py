@@ -243,7 +243,7 @@ _STYLES = {
     "running": "green", "up": "green", "ok": "green", "in-sync": "green", "leader": "bold green",
     "paused": "yellow", "starting": "yellow", "degraded": "yellow", "behind": "yellow",
     "fenced": "yellow", "killed": "red", "failed": "red", "unavailable": "red", "offline": "red",
-    "down": "red", "damaged": "red", "stopped": "dim", "gone": "red", "no answer": "red",
+    "down": "red", "damaged": "red", "stopped": "dim", "gone": "red", "no response": "red",
 }  # fmt: skip
 
 

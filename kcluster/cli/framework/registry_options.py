@@ -57,7 +57,7 @@ def _with_options(security: ClientSecurity, given: Mapping[str, Any]) -> ClientS
         return replace(security, user=user, password=password, mechanism="", token_file="")
     if user or file:
         what = "--registry-user and --registry-password-file need each other"
-        raise InvalidInput(what, "signing in needs a user and a password")
+        raise InvalidInput(what, "authentication needs a user and a password")
     return security
 
 

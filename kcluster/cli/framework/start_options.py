@@ -55,11 +55,11 @@ Auth = Annotated[
     str | None,
     shared(
         "--auth MECHANISM,...",
-        "Clients have to sign in: scram, scram-sha-256, scram-sha-512, plain, oauthbearer.",
+        "Clients must authenticate: scram, scram-sha-256, scram-sha-512, plain, oauthbearer.",
     ),
 ]
 
-NoAuth = Annotated[bool, shared("--no-auth", "Clients need not sign in.")]
+NoAuth = Annotated[bool, shared("--no-auth", "Clients need not authenticate.")]
 
 Acls = Annotated[
     bool | None,
@@ -110,7 +110,7 @@ def sasl_mechanisms(
     if no_auth:
         if source_of(context, "auth") == TYPED:
             raise InvalidInput("--auth and --no-auth cannot be used together",
-                             "the one requires a sign-in, and the other ends it",
+                             "the one requires authentication, and the other ends it",
                              "kcluster up --auth scram")  # fmt: skip
         return ()
     if auth is None:

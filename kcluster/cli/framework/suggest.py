@@ -123,24 +123,24 @@ class Commands(NamedTuple):
 
 
 def unknown_command(arguments: Sequence[str]) -> UsageError:
-    """The error for a command line that names no command, with a suggestion."""
-    known = Commands(loader.commands())
+    """Return the error for a command line that names no command, with a suggestion."""
+    commands = Commands(loader.commands())
     leading, rest = _leading_options(arguments)
     end = next((at for at, word in enumerate(rest) if word[:1] == "-"), len(rest))
     typed = rest[:end]
     if typed and typed[0].lower() in DELETE and _are_clusters(typed[1:]):
         why = "topic delete, group delete and purge each delete another kind of thing"
         return _refusal(f"there is no command {typed[0]!r}", why, ["--help"])
-    candidates = list(_candidates(typed, [*rest[end:], *leading], known))
-    line = known.suggested(candidates) if candidates else ["--help"]
-    found = known.find(typed)
+    candidates = list(_candidates(typed, [*rest[end:], *leading], commands))
+    line = commands.suggested(candidates) if candidates else ["--help"]
+    found = commands.find(typed)
     if leading and not (found.rest and found.is_group):
         what = f"option {leading[0]} stands before the command"
         return _refusal(what, "options of a command follow its name", line)
     if found.name:
         why = f"there are {', '.join(found.command.commands)}"
     elif candidates:
-        why = f"it is called {' '.join(known.find(line).name)!r} here"
+        why = f"it is called {' '.join(commands.find(line).name)!r} here"
     else:
         why = "kcluster --help lists all commands"
     return _refusal(f"there is no command {' '.join([*found.name, *found.rest[:1]])!r}", why, line)
@@ -165,7 +165,7 @@ def _leading_options(arguments: Sequence[str]) -> tuple[Words, Words]:
     return leading, rest
 
 
-def _candidates(typed: Words, tail: Words, known: Commands) -> Iterator[Candidate]:
+def _candidates(typed: Words, tail: Words, commands: Commands) -> Iterator[Candidate]:
     """What the user may have meant, the most probable first. `typed` has the words before the first
     option, `tail` the others."""
     if typed[:1] == ["help"]:
@@ -176,7 +176,7 @@ def _candidates(typed: Words, tail: Words, known: Commands) -> Iterator[Candidat
     if script is not None:
         yield script
         return
-    command, group, below = found = known.find(typed)
+    command, group, below = found = commands.find(typed)
     if group and not (below and found.is_group):
         yield Candidate(group, below, tail)
         return
@@ -191,14 +191,16 @@ def _candidates(typed: Words, tail: Words, known: Commands) -> Iterator[Candidat
             continue
         rest = typed[count:]
         if rest and target.endswith(" ls"):  # `topics create`: the word stands for the group
-            yield from _candidates([*target.split()[:-1], *rest], tail, known)
+            yield from _candidates([*target.split()[:-1], *rest], tail, commands)
             return
         if _are_brokers(rest):
             target = BROKER_COMMANDS.get(target, target)
         yield Candidate(target.split(), rest, tail)
         if count == 1 and target not in DELETING:  # `describe orders`
             for kind in ("topic", "group"):
-                yield Candidate([kind, _own_verb(typed[0], known.root.commands[kind])], rest, tail)
+                yield Candidate(
+                    [kind, _own_verb(typed[0], commands.root.commands[kind])], rest, tail
+                )
         return
     word = _own_verb(below[0].lower(), command) if below else ""
     if similar := _similar(word, command.commands):
@@ -290,21 +292,21 @@ def _with_arguments(name: Words, tail: Words) -> Candidate:
 
 
 def extra_argument(arguments: Sequence[str]) -> UsageError | None:
-    """The error for an argument that may be the name of a cluster, or the id of a broker, as in
-    `down other` and `down 2`. None when it is neither."""
-    known = Commands(loader.commands())
-    command, name, rest = known.find(list(arguments))
+    """Return the error for an argument that may be the name of a cluster, or the id of a broker,
+    as in `down other` and `down 2`. None when it is neither."""
+    commands = Commands(loader.commands())
+    command, name, rest = commands.find(list(arguments))
     if any(param.param_type_name == "argument" for param in command.params):
         return None
     what = f"{' '.join(name)} takes no argument"
     other = BROKER_COMMANDS.get(name[0])
     if other is not None and _are_brokers(rest[:1]):
-        line = known.suggested([Candidate([other], rest[:1], rest[1:])])
+        line = commands.suggested([Candidate([other], rest[:1], rest[1:])])
         return _refusal(what, f"the command for a broker is called {other!r}", line)
     if {"-c", "--cluster"}.isdisjoint(rest):
         for at, word in enumerate(rest):
             line = [*name, *rest[:at], "-c", *rest[at:]]
-            if word[:1].isalpha() and known.accepts(line):
+            if word[:1].isalpha() and commands.accepts(line):
                 return _refusal(what, "the name of a cluster follows -c", line)
     return None
 
@@ -313,16 +315,16 @@ def extra_argument(arguments: Sequence[str]) -> UsageError | None:
 
 
 def unknown_option(option: str, arguments: Sequence[str], context: Any) -> UsageError | None:
-    """The error for an option that the command does not have; None when no other is similar."""
+    """Return the error for an unknown option, or None when no option of the command is similar."""
     command = context.command
     refuse = partial(_refusal, f"there is no option {option!r}")
     if option in CONNECTION_OPTIONS:
-        why = "this command uses connections of the cluster's owner, who needs no login"
+        why = "this command uses connections of the cluster's owner, who need not authenticate"
         return refuse(why, _without_authentication(arguments, command))
-    known = Commands(loader.commands())
-    _, name, rest = known.find(list(arguments))
+    commands = Commands(loader.commands())
+    _, name, rest = commands.find(list(arguments))
     if option in _positions(name):
-        line = known.suggested([_with_arguments(name, rest)])
+        line = commands.suggested([_with_arguments(name, rest)])
         return refuse("the name is an argument here", line)
     if option in CONFIRMING and any(param.name == "confirm" for param in command.params):
         why = "--confirm with the name answers the question here"
@@ -331,10 +333,10 @@ def unknown_option(option: str, arguments: Sequence[str], context: Any) -> Usage
     if own_name is None:
         return None
     line = renamed(list(arguments), command)
-    if not known.accepts(line):
+    if not commands.accepts(line):
         _, names, options = _with_arguments(name, rest)
         line = [*name, *names, *renamed(options, command)]
-    if not known.accepts(line):
+    if not commands.accepts(line):
         line = [*name, "--help"]
     called = f"it is called {own_name!r} here" if own_name else "it is not needed here"
     return refuse(called, line)
@@ -393,7 +395,7 @@ def _own_name(option: str, command: Any) -> str | None:
 
 
 def setting_as_cluster(arguments: Sequence[str], value: str) -> UsageError:
-    """The error for `-c retention.ms=1000`, because -c sets a config in rpk."""
+    """Return the error for `-c retention.ms=1000`, because -c sets a config in rpk."""
     line = ["-X" if arguments[at + 1 : at + 2] == [value] else word
             for at, word in enumerate(arguments)]  # fmt: skip
     return _refusal(f"{value!r} is not the name of a cluster", "configs are set with -X", line)

@@ -1,4 +1,4 @@
-"""Shared by `produce` and `consume`: their connection, and their errors for error codes."""
+"""Opens the connection of `produce` and `consume`, and words their errors for error codes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What `kcluster consume` reads, at which rate it prints the records, and when it ends."""
+"""Decides what `kcluster consume` reads, at which rate it prints the records, and when it ends."""
 
 from __future__ import annotations
 
@@ -168,7 +168,7 @@ class Reading:
             known = listed()
         except ApiError as error:
             if error.code is ErrorCode.REQUEST_TIMED_OUT and not self._exits_at_end:
-                return  # no broker answers; the consumer waits for them
+                return  # no broker responds; the consumer waits for them
             raise
         if not set(self.topics) <= set(known):
             time.sleep(NEW_TOPIC_DELAY_S)

@@ -223,7 +223,7 @@ class Sender:
         if not is_done:
             raise UsageError(
                 "not all records were acknowledged",
-                "the brokers did not answer in time",
+                "the brokers did not respond in time",
                 f"kcluster topic describe {self._topic}{self._at}",
             )
 

@@ -1,4 +1,4 @@
-"""Carries out lessons as plain text, for terminals without a screen and for screen readers."""
+"""Carries out lessons as plain text, for use without the TUI and for screen readers."""
 
 from __future__ import annotations
 

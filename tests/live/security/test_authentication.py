@@ -165,7 +165,7 @@ def test_other_programs_manage_users_too(guarded: LiveCluster) -> None:
 
 def test_adding_a_name_that_scram_refuses_gives_a_warning(guarded: LiveCluster) -> None:
     done = kcluster("user", "add", "jörg", "-c", "sign-in")
-    assert (done.returncode, "can sign in only with PLAIN" in done.stderr) == (0, True)
+    assert (done.returncode, "authenticate only with PLAIN" in done.stderr) == (0, True)
     ok("user", "rm", "jörg", "-c", "sign-in")
 
 

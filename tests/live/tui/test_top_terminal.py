@@ -120,7 +120,7 @@ def test_plain_terminals_have_it_too(
 def test_off_a_terminal_it_says_what_to_use_instead(cluster: LiveCluster) -> None:
     done = kcluster("top", "-c", "live")
     assert done.returncode == 1
-    assert done.stderr.splitlines()[0] == "error: the screen needs a terminal"
+    assert done.stderr.splitlines()[0] == "error: the TUI needs a terminal"
     assert done.stderr.splitlines()[-1] == "try: kcluster status --watch -c live"
 
 
