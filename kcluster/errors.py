@@ -60,6 +60,9 @@ class UsageError(KclusterError):
     """The exit code of a command that ends with this kind of error. Only the command line reads it;
     other code catches the subclass."""
 
+    value: str | None = None
+    """The wrong value as the user typed it, if `hint` has a correct one in its place."""
+
     def __init__(
         self, what: str, why: str = "", hint: str = "", exit_code: int | None = None
     ) -> None:
@@ -83,8 +86,13 @@ class UsageError(KclusterError):
             self.why if why is None else why,
             self.hint if hint is None else hint,
         )
-        error.exit_code = self.exit_code
+        error.exit_code, error.value = self.exit_code, self.value
         return error
+
+    def about(self, value: str) -> Self:
+        """Set `value`, so that the command line can put the hint in its place. Returns `self`."""
+        self.value = value
+        return self
 
     @staticmethod
     def kind_of(exit_code: int) -> type[UsageError]:

@@ -64,7 +64,7 @@ def size(text: str, what: str, example: str) -> int:
             raise ValueError("it must be at least 1 and less than 2^62")
     except ValueError as problem:
         why = str(problem).removeprefix(f"{text!r} is not a number; ")
-        raise InvalidInput(f"{what} {text!r} is not a size", why, example) from None
+        raise InvalidInput(f"{what} {text!r} is not a size", why, example).about(text) from None
     return found
 
 
@@ -77,7 +77,7 @@ def percentage(text: str, what: str, example: str) -> float:
         found = 0
     if not 0 < found <= 1:
         why = "it must be a number above 0 and up to 100, such as 10% or 0.5%"
-        raise InvalidInput(f"{what} {text!r} is not a percentage", why, example)
+        raise InvalidInput(f"{what} {text!r} is not a percentage", why, example).about(text)
     return found
 
 
@@ -92,11 +92,12 @@ def milliseconds(text: str) -> int:
         if part is None or factor is None or is_bare:
             raise InvalidInput(
                 f"{text!r} is not a time", "valid times are 500ms, 5s, 1m30s, 2h, 7d or 1w", "5s"
-            )
+            ).about(text)
         found += float(part[1].replace("_", "")) * factor
         at = part.end()
     if found >= 1e15:
-        raise InvalidInput(f"{text!r} is too long", "that is more than 30,000 years", "5s")
+        why = "that is more than 30,000 years"
+        raise InvalidInput(f"{text!r} is too long", why, "5s").about(text)
     return int(found)
 
 

@@ -63,7 +63,7 @@ def run(arguments: list[str]) -> int:
     is_debug = "--debug" in arguments
     arguments = [word for word in arguments if word != "--debug"]
     from kcluster.basics import command_hints
-    from kcluster.errors import EXIT_INTERRUPTED, EXIT_USAGE, KclusterError, UsageError
+    from kcluster.errors import EXIT_INTERRUPTED, InvalidInput, KclusterError, UsageError
 
     arguments = command_hints.own_names(arguments)
     command = command_hints.SYNONYMS.get(command, command)
@@ -78,14 +78,14 @@ def run(arguments: list[str]) -> int:
         from kcluster.cli.framework import output
 
         problem = refused
-        if isinstance(refused, UsageError) and refused.exit_code == EXIT_USAGE:
+        if isinstance(refused, InvalidInput):
             from kcluster.cli.framework import suggest
 
             target = command_hints.target()
             if target[:1] == ("-c",) and "=" in target[1]:
                 problem = suggest.setting_as_cluster(arguments, target[1])
             else:
-                refused.hint = suggest.completed(refused.hint, refused.what, arguments)
+                refused.hint = suggest.completed(refused.hint, refused.value, arguments)
         output.error(problem)
         return getattr(problem, "exit_code", 1)
     except BrokenPipeError:
@@ -164,6 +164,7 @@ def _refused(problem: Any, arguments: list[str], root: Any) -> UsageError:
         return UsageError(message, "", f"{' '.join(['kcluster', *name])} --help")
     option = getattr(problem, "option_name", None)
     is_root = context is None or context.parent is None
+    # Click has no class and no field for an unknown command or an extra argument, only its text.
     if message.startswith("No such command") or (option and is_root and arguments[1:]):
         return suggest.unknown_command(arguments)
     if option:

@@ -181,7 +181,7 @@ def address(text: str, option: str) -> str:
             f"{text!r} is not an IP address",
             "brokers know from which address a client connects, not the name of its host",
             f"{option} 127.0.0.1",
-        ) from None
+        ).about(text) from None
 
 
 def host_warnings(rules: Iterable[Acl]) -> list[str]:

@@ -20,7 +20,6 @@ from kcluster.cli.framework.options import (
     cluster_option,
 )
 from kcluster.cli.framework.parameters import option
-from kcluster.errors import UsageError
 
 app = typer.Typer()
 
@@ -81,12 +80,10 @@ def env(
 
         if not exists(user or ADMIN, cluster):
             raise
-        raise UsageError(
-            error.what,
-            "the user exists, but kcluster keeps only the passwords that it has set. To keep the"
-            " present one, give it with --password-file",
-            naming("user password", user or ADMIN, f" -c {cluster}"),
-            error.exit_code,
+        raise error.reworded(
+            why="the user exists, but kcluster keeps only the passwords that it has set. To keep"
+            " the present one, give it with --password-file",
+            hint=naming("user password", user or ADMIN, f" -c {cluster}"),
         ) from None
     if client is not None:
         from kcluster.supervisor_client import pasted_settings

@@ -355,7 +355,7 @@ def _wanted(admin: Admin, texts: Sequence[str], at: str) -> list[TopicPartition]
                     f"--topic {text!r}: {index!r} is not a partition number",
                     "partitions are numbered from 0",
                     f"--topic {name}:0,2",
-                )  # fmt: skip
+                ).about(text)  # fmt: skip
             tp = TopicPartition(name, int(index))
             if tp not in there:
                 what = f"topic {name} has partitions 0 to {len(there) - 1}"

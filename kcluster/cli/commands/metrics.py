@@ -91,6 +91,8 @@ def serve_beside(cluster: str, port: int) -> str:
     with server.stdout, server.stderr:
         address = server.stdout.readline().strip()
         if not address:
+            # The child is the command, so that its options come from config files, too. The user
+            # sees its first line as the reason; nothing depends on what that says.
             why = server.stderr.readline().strip().removeprefix("error: ")
             raise UsageError(
                 "the metrics server did not start", why, f"kcluster {' '.join(command)}"

@@ -311,7 +311,7 @@ def _delimiter(text: str | None, key: str | None, input_format: InputFormat) -> 
     if not delimiter or b"\n" in delimiter:
         why = "it must not be empty or contain a newline"
     if why:
-        raise InvalidInput(f"-K {text!r} cannot be used here", why, "-K '\\t'")
+        raise InvalidInput(f"-K {text!r} cannot be used here", why, "-K '\\t'").about(text)
     return delimiter
 
 
@@ -320,6 +320,6 @@ def _headers(texts: list[str]) -> list[Header]:
     for text in texts:
         name, equals, value = text.partition("=")
         if not name or not equals:
-            raise InvalidInput(f"-H {text!r} is not NAME=VALUE", "", "-H source=test")
+            raise InvalidInput(f"-H {text!r} is not NAME=VALUE", "", "-H source=test").about(text)
         headers.append((name, os.fsencode(value)))
     return headers

@@ -43,10 +43,13 @@ from kcluster.errors import UsageError
 
 app = typer.Typer()
 
-EXIT_NOT_FOUND = 127
-"""The exit code of a shell for a program that it does not find."""
-
 PASSED_ON = (*ENDING_SIGNALS, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
+
+
+class ProgramNotFound(UsageError):
+    """The program does not exist, or is not executable."""
+
+    exit_code = 127  # as in a shell
 
 
 @app.command(context_settings={"allow_interspersed_args": False})
@@ -138,14 +141,10 @@ def run(
 
 
 def check_program(program: list[str], hint: str) -> None:
-    """Raise UsageError when there is no such program."""
+    """Raise ProgramNotFound when there is no such program."""
     if shutil.which(program[0]) is None:
-        raise UsageError(
-            f"cannot run {program[0]}",
-            "there is no such program, or it is not executable",
-            hint,
-            EXIT_NOT_FOUND,
-        )
+        why = "there is no such program, or it is not executable"
+        raise ProgramNotFound(f"cannot run {program[0]}", why, hint)
 
 
 @contextmanager

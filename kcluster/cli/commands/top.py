@@ -85,7 +85,7 @@ def top(
     if not REFRESH_MS_MIN <= interval_ms <= REFRESH_MS_MAX:
         raise InvalidInput(
             f"{refresh!r} is out of range for --refresh", "the range is 50ms to 60s", "250ms"
-        )
+        ).about(refresh)
     if not web and any(word.partition("=")[0] in ("--host", "--port") for word in sys.argv):
         raise InvalidInput("--host and --port need --web", "", "kcluster top --web")
     if allow_changes and (read_only or save_read_only is not None):

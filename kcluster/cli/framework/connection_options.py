@@ -374,11 +374,10 @@ def _local(cluster: str, file: str) -> str:
     try:
         return running_cluster(cluster).bootstrap
     except UsageError as error:
-        raise UsageError(
+        raise error.reworded(
             f"{file} has no bootstrap.servers, and {error.what}",
             "the command does not know to which Kafka it has to connect",
             "-b HOST:PORT",
-            error.exit_code,
         ) from None
 
 

@@ -169,7 +169,7 @@ def settings(texts: list[str] | None, *, option: str = "-X") -> dict[str, str]:
                 f"{option} {text!r} is not key=value",
                 "it has no =, or no key before the =",
                 f"{option} {key or 'log.segment.bytes'}=VALUE",
-            )
+            ).about(text)
         pairs[key.strip()] = value.strip()
     return pairs
 
@@ -189,4 +189,4 @@ def new_topic(text: str) -> tuple[str, int, int]:
         f"--topic {text!r} is not NAME[:PARTITIONS[:REPLICAS]]",
         "PARTITIONS and REPLICAS are numbers, at least 1",
         "--topic orders:6:3",
-    )
+    ).about(text)

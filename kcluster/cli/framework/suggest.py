@@ -401,11 +401,11 @@ def setting_as_cluster(arguments: Sequence[str], value: str) -> UsageError:
     return _refusal(f"{value!r} is not the name of a cluster", "configs are set with -X", line)
 
 
-def completed(hint: str, what: str, arguments: Sequence[str]) -> str:
+def completed(hint: str, value: str | None, arguments: Sequence[str]) -> str:
     """Complete a hint that has only a value or an option to a whole command line.
 
     For `load --duration soon` and the hint `5s`, the result is `kcluster load --duration 5s`.
-    `what` is the text of the error. It contains the value that was typed, which the hint replaces.
+    The hint replaces `value`, which was typed, or else the value of the option that it names.
     """
     words = [] if "kcluster" in hint.split() else shlex.split(hint)
     flag = words[:-1]
@@ -414,7 +414,7 @@ def completed(hint: str, what: str, arguments: Sequence[str]) -> str:
     line: Words = []
     for word in arguments:
         line += word.split("=", 1) if word[:2] == "--" else [word]
-    places = [at for at, word in enumerate(line) if repr(word) in what]
+    places = [at for at, word in enumerate(line) if word == value]
     places = places or [at for at in range(1, len(line)) if line[at - 1 : at] == flag]
     if places:
         line[places[0]] = words[-1]
