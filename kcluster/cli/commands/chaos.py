@@ -10,9 +10,7 @@ from kcluster.cli.framework.parameters import option
 from kcluster.cli.reports.verdict import VerdictFormat, VerdictOutput, show
 
 app = typer.Typer(
-    name="chaos",
-    help="Break a cluster by a scenario, and say what was lost.",
-    no_args_is_help=True,
+    name="chaos", help="Break a cluster by a scenario, and say what was lost.", no_args_is_help=True
 )
 app.command()(run)
 app.command()(ls)

@@ -6,6 +6,7 @@ import sys
 
 import typer
 
+from kcluster.basics.clock import time_of_day
 from kcluster.cli.commands.load import interrupts
 from kcluster.cli.commands.run import check_program
 from kcluster.cli.framework import output
@@ -55,7 +56,6 @@ def run(
     kcluster chaos run split --duration 1m --seed 7
     kcluster chaos run flaky-answers --min-faults 4 -- ./my-service --once
     """
-    from kcluster.basics.clock import time_of_day
     from kcluster.tools.chaos.scenarios import run as engine
 
     if program:
@@ -110,9 +110,7 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
         output.table(["NAME", "WHAT HAPPENS"], [[name, each.about] for name, each in found.items()])
 
 
-def show_scenario(
-    scenario: str = argument("SCENARIO", "Name of a scenario, or a file."),
-) -> None:
+def show_scenario(scenario: str = argument("SCENARIO", "Name of a scenario, or a file.")) -> None:
     """Print the file of a scenario, to write another one like it.
 
     \b

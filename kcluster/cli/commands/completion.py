@@ -56,9 +56,7 @@ complete -c kcluster -f -a '(__kcluster_complete)'""",
 
 
 @app.command()
-def completion(
-    shell: Shell = argument("", "Shell for which to print the script."),
-) -> None:
+def completion(shell: Shell = argument("", "Shell for which to print the script.")) -> None:
     """Print a script for command completion in your shell.
 
     It completes commands, options, and the names of clusters, brokers and topics.

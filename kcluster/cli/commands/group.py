@@ -33,15 +33,14 @@ from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.records import options as records
 from kcluster.cli.reports.settings import alter_configs, corrected, print_configs
 from kcluster.client.admin import Admin
+from kcluster.client.positions import position
 from kcluster.client.resetting import new_offsets, refuse_active
 from kcluster.client_core.group_operations import try_delete_groups
 from kcluster.client_core.results import SHARE, Group
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
 
 app = typer.Typer(
-    name="group",
-    help="Show and change consumer groups and share groups.",
-    no_args_is_help=True,
+    name="group", help="Show and change consumer groups and share groups.", no_args_is_help=True
 )
 
 
@@ -306,7 +305,7 @@ def reset(
             "--to sets a position, and --shift moves the committed offset",
             naming("group reset", name, " --to earliest --dry-run"),
         )  # fmt: skip
-    target = records.position(to, "--to start") if to is not None else shift or 0
+    target = position(to, "--to start") if to is not None else shift or 0
     at = where(cluster, bootstrap)
     with coordinators_admin(cluster, bootstrap) as admin:
         committed = {}

@@ -24,17 +24,13 @@ from kcluster.cli.framework.options import (
     ClusterName,
     Format,
     OutputFormat,
+    check_choice,
     milliseconds,
     parse_partition,
 )
 from kcluster.cli.framework.parameters import flag, option
 from kcluster.cli.reports.verdict import as_json, command_of, exit_code, print_report, store_report
-from kcluster.errors import (
-    EXIT_CHECK_FAILED,
-    EXIT_INTERRUPTED,
-    InvalidInput,
-    TimedOut,
-)
+from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, InvalidInput, TimedOut
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import process_names
 
@@ -124,19 +120,12 @@ def kill_broker(
                 f"{LEADER_EXAMPLE} --pause-followers",
             )
         return _kill_ahead(cluster, leader_of, restart_after, milliseconds(timeout), output_format)
-    if number not in SIGNALS:
-        what, why = (
-            f"unknown value for --signal: {signal_name}",
-            "valid values are KILL, TERM and INT",
-        )
-        raise InvalidInput(what, why, "kcluster kill-broker 2 --signal TERM")
+    check_choice("--signal", number, SIGNALS, "kcluster kill-broker 2 --signal TERM")
     if power_loss and number != "KILL":
         what = "--power-loss and --signal cannot be used together"
         why = "a power failure leaves no time for a clean shutdown"
         raise InvalidInput(what, why, "kcluster kill-broker 2 --power-loss")
-    if wait not in WAITS:
-        what, why = f"unknown value for --wait: {wait}", f"valid values are {', '.join(WAITS)}"
-        raise InvalidInput(what, why, "kcluster kill-broker 2 --wait elected")
+    check_choice("--wait", wait, WAITS, "kcluster kill-broker 2 --wait elected")
     if random_one and seed is None:
         seed = random.randrange(1 << 32)
     restart_after_ms = RESTART_MS if wait == "recovered" else None
@@ -167,11 +156,7 @@ def kill_broker(
 
 
 def _kill_ahead(
-    cluster: str,
-    partition: str,
-    restart_after: str | None,
-    timeout_ms: int,
-    output_format: Format,
+    cluster: str, partition: str, restart_after: str | None, timeout_ms: int, output_format: Format
 ) -> int:
     """Kill a leader that is ahead of its followers, and say what that has caused."""
     from kcluster.tools.chaos.leader_ahead import RESTART_MS, KilledAhead, kill_leader_ahead

@@ -19,7 +19,7 @@ from kcluster.cli.framework.options import (
     milliseconds,
 )
 from kcluster.cli.framework.parameters import argument, option
-from kcluster.client import trimming
+from kcluster.client import positions, trimming
 from kcluster.client.admin import Admin
 from kcluster.client_core.operations import EARLIEST, LATEST, MAX_TIMESTAMP
 from kcluster.client_core.places import From, Place
@@ -89,9 +89,7 @@ def _known(value: int) -> int | None:
 
 def _position(text: str, example: str, *places: Place) -> From:
     """A position as it was typed. UsageError when its place is not in `places`."""
-    from kcluster.cli.records import options
-
-    found = options.position(text, example)
+    found = positions.position(text, example)
     if found.place not in places:
         known = {Place.END: "end", Place.OFFSET: "an offset", Place.TIME: "@TIME"}
         raise InvalidInput(f"{text!r} cannot be used here",

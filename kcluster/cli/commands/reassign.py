@@ -24,9 +24,7 @@ from kcluster.cli.framework.options import (
     milliseconds,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
-from kcluster.errors import (
-    InvalidInput,
-)
+from kcluster.errors import InvalidInput
 
 if TYPE_CHECKING:
     from kcluster.cluster.operations.reassigner import Cancelled, Copying, Planned, Reassigner, Step

@@ -65,11 +65,7 @@ def _exists(name: str, cluster: str) -> bool:
 
 
 @app.command()
-def restore(
-    name: Name,
-    cluster: ClusterName = DEFAULT_CLUSTER,
-    timeout: Timeout = "30s",
-) -> None:
+def restore(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, timeout: Timeout = "30s") -> None:
     """Replace the state of the cluster by that of a snapshot.
 
     Everything that was written since is lost. The snapshot can be used again. Clients lose their

@@ -10,7 +10,7 @@ import typer
 from msgspec.structs import asdict
 
 from kcluster.basics.command_hints import naming, quoted, typed
-from kcluster.basics.model import TopicPartition
+from kcluster.basics.model import TopicPartition, similar_names
 from kcluster.cli.framework import output
 from kcluster.cli.framework.kafka import (
     as_objects,
@@ -29,7 +29,6 @@ from kcluster.cli.framework.options import (
     parse_partition,
 )
 from kcluster.cli.framework.parameters import argument, option
-from kcluster.cli.records import options as records
 from kcluster.client.admin import Admin
 from kcluster.client_core.results import OpenTransaction, Transaction
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
@@ -231,7 +230,7 @@ def _find_partitions(admin: Admin, name: str, at: str) -> list[TopicPartition]:
 
 
 def _unknown(admin: Admin, id: str, at: str) -> UsageError:
-    near = records.near(id, [each.transactional_id for each in admin.transactions()])
+    near = similar_names(id, [each.transactional_id for each in admin.transactions()])
     return NotFound(
         f"there is no transactional id {id}",
         similar(id, near) or "no coordinator knows it",

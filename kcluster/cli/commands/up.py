@@ -26,6 +26,7 @@ from kcluster.cli.framework.broker_settings import broker_settings
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
+    check_choice,
     cluster_option,
     milliseconds,
     new_topic,
@@ -58,6 +59,7 @@ from kcluster.processes.launch import Launch
 app = typer.Typer()
 
 BROKERS_MAX = 64
+RESTARTS = ("no", "on-failure", "always")
 TUI_MODULE = "kcluster.tui.start"
 
 
@@ -161,14 +163,8 @@ def up(
     options = broker_settings(settings(config)) if config else None
     first_id = first_broker_id(first_id, options)
     restart, transport = restart and restart.lower(), transport and transport.lower()
-    if restart not in (None, "no", "on-failure", "always"):
-        raise InvalidInput(f"unknown value for --restart: {restart}",
-                         "valid values are no, on-failure and always",
-                         "kcluster up --restart on-failure")  # fmt: skip
-    if transport not in (None, "ipc", "tcp"):
-        raise InvalidInput(f"unknown value for --transport: {transport}",
-                         "valid values are ipc and tcp",
-                         "kcluster up --transport ipc")  # fmt: skip
+    check_choice("--restart", restart, RESTARTS, "kcluster up --restart on-failure")
+    check_choice("--transport", transport, ("ipc", "tcp"), "kcluster up --transport ipc")
     if ephemeral and dir is not None:
         raise InvalidInput("--ephemeral and --dir cannot be used together",
                          "an ephemeral cluster has a temporary directory",

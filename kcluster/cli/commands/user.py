@@ -25,12 +25,7 @@ from kcluster.cli.framework.parameters import argument, shared
 from kcluster.client.admin import Admin
 from kcluster.client_core.credentials import WITH_PASSWORD
 from kcluster.client_core.results import ScramCredentialInfo
-from kcluster.errors import (
-    InvalidInput,
-    KclusterError,
-    NotFound,
-    UsageError,
-)
+from kcluster.errors import InvalidInput, KclusterError, NotFound, UsageError
 from kcluster.supervisor_client import passwords
 from kcluster.supervisor_client.find import recorded_cluster, security_dir
 

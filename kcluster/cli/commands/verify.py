@@ -23,8 +23,7 @@ app = typer.Typer()
 
 @app.command()
 def verify(
-    cluster: ClusterName = DEFAULT_CLUSTER,
-    output_format: OutputFormat = Format.TABLE,
+    cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE
 ) -> int:
     """Check all files of a cluster for damage.
 

@@ -26,11 +26,7 @@ from kcluster.cli.framework.options import (
     wall_time_ago,
 )
 from kcluster.cli.framework.parameters import argument, option
-from kcluster.errors import (
-    InvalidInput,
-    KclusterError,
-    NotFound,
-)
+from kcluster.errors import InvalidInput, KclusterError, NotFound
 from kcluster.observe.local_time import clock
 from kcluster.wire.bus.events import isr_text
 

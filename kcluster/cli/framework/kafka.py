@@ -13,20 +13,15 @@ from kcluster.basics.model import (
     counted,
     deleted_unread,
     printable,
+    similar_names,
 )
 from kcluster.cli.framework import connection_options, output
-from kcluster.cli.framework.options import DEFAULT_CLUSTER
+from kcluster.cli.framework.options import cluster_option
 from kcluster.cli.reports import waiting
 from kcluster.client.admin import GROUPS_MS, Admin, admin_for
 from kcluster.client.transport.connect import Target
 from kcluster.client_core.admin import OPERATION_MS
-from kcluster.errors import (
-    ApiError,
-    ErrorCode,
-    NotFound,
-    TimedOut,
-    UsageError,
-)
+from kcluster.errors import ApiError, ErrorCode, NotFound, TimedOut, UsageError
 
 
 @contextmanager
@@ -62,9 +57,7 @@ def _admin(cluster: str, bootstrap: str | None, timeout_ms: int) -> Admin:
 def where(cluster: str, bootstrap: str | None) -> str:
     """The options that a hint has to repeat so that its command uses the same cluster, such as
     " -c NAME". Empty for the default cluster."""
-    if bootstrap is not None and not is_saved():
-        return f" -b {bootstrap}"
-    return "" if cluster == DEFAULT_CLUSTER else f" -c {cluster}"
+    return cluster_option(cluster) if bootstrap is None or is_saved() else f" -b {bootstrap}"
 
 
 @contextmanager
@@ -158,9 +151,7 @@ def find_partitions(admin: Admin, texts: Sequence[str], at: str = "") -> list[To
 
 def similar(name: str, known: Iterable[str]) -> str:
     """A text that lists the known names that are similar to `name`; "" if there is none."""
-    from kcluster.cli.records import options
-
-    near = options.near(name, known)
+    near = similar_names(name, known)
     return printable(f"similar names: {', '.join(near)}") if near else ""
 
 

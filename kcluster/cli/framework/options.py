@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import enum
 import time
-from collections.abc import Container
+from collections.abc import Container, Sequence
 from typing import Annotated
 
 from kcluster.basics.model import CONTROLLER_NAMES, COORDINATOR, TopicPartition, process_of_id
@@ -36,8 +36,7 @@ RegistryUrl = Annotated[
 ]
 
 Decodes = Annotated[
-    bool,
-    shared("--decode/--no-decode", "Whether keys and values with a schema are shown as JSON."),
+    bool, shared("--decode/--no-decode", "Whether keys and values with a schema are shown as JSON.")
 ]
 
 SaveAs = Annotated[
@@ -98,6 +97,13 @@ DEFAULT_CLUSTER = "dev"
 def cluster_option(cluster: str) -> str:
     """Return " -c NAME" for the command in a hint, or "" for the default cluster."""
     return "" if cluster == DEFAULT_CLUSTER else f" -c {cluster}"
+
+
+def check_choice(option: str, value: str | None, valid: Sequence[str], hint: str) -> None:
+    """Raise InvalidInput unless the option is left out or has one of the valid values."""
+    if value is not None and value not in valid:
+        why = f"valid values are {', '.join(valid[:-1])} and {valid[-1]}"
+        raise InvalidInput(f"unknown value for {option}: {value}", why, hint)
 
 
 def broker_ids(texts: list[str] | None) -> list[int]:

@@ -5,15 +5,11 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 
-from kcluster.basics.model import similar_names as near
 from kcluster.cli.framework import connection_options
 from kcluster.cli.reports import waiting
-from kcluster.client.positions import position
 from kcluster.client.runners.driver import Transport
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ErrorCode, InvalidInput, NotFound, UsageError
-
-__all__ = ["near", "position"]
 
 
 @contextlib.contextmanager

@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import KW_ONLY, dataclass
 
 from kcluster.basics import command_hints
 from kcluster.basics.model import counted, similar_names
@@ -45,33 +46,25 @@ class Isolation(enum.StrEnum):
     READ_UNCOMMITTED = "read_uncommitted"
 
 
+@dataclass(eq=False)
 class Reading:
     """What the command reads, and how many records it has printed."""
 
-    def __init__(
-        self,
-        topics: list[str],
-        position: From,
-        at: str,
-        write: Callable[[Sequence[ConsumerRecord]], None],
-        limit: int | None,
-        rate: float | None,
-        *,
-        exits_at_end: bool,
-        isolation: Isolation,
-        grep: Grep | None = None,
-    ) -> None:
-        """`at`: the result of `kafka.where`, for hints. `limit`: most records to print. `rate`:
-        most records per second."""
-        self.topics = topics
-        self.position = position
-        self.isolation = isolation
-        self.grep = grep
-        self.at = at
-        self._write = write
-        self._limit = limit
-        self._exits_at_end = exits_at_end
-        self._rate = rate
+    topics: list[str]
+    position: From
+    at: str
+    """The result of `kafka.where`, for hints."""
+    write: Callable[[Sequence[ConsumerRecord]], None]
+    limit: int | None
+    """The most records to print."""
+    rate: float | None
+    """The most records per second."""
+    _: KW_ONLY
+    exits_at_end: bool
+    isolation: Isolation
+    grep: Grep | None = None
+
+    def __post_init__(self) -> None:
         self._due = time.monotonic()
         """When the next record may be printed, with `rate`."""
         self._count = 0
@@ -84,11 +77,11 @@ class Reading:
     @property
     def is_limited(self) -> bool:
         """Whether the number of records or their rate has a limit."""
-        return self._limit is not None or self._rate is not None
+        return self.limit is not None or self.rate is not None
 
     @property
     def has_all(self) -> bool:
-        return self._count == self._limit
+        return self._count == self.limit
 
     @property
     def is_idle(self) -> bool:
@@ -96,27 +89,27 @@ class Reading:
         return self._idle_at is not None and time.monotonic() >= self._idle_at
 
     def is_over(self, consumer: Consumer) -> bool:
-        return self.has_all or (self._exits_at_end and consumer.is_at_end)
+        return self.has_all or (self.exits_at_end and consumer.is_at_end)
 
     def allowance(self, timeout_ms: int) -> tuple[int, int | None]:
         """The timeout and the limit of the next poll. The limit is 0 until the rate allows another
         record, because a member still has to take part in rebalances."""
-        left = None if self._limit is None else self._limit - self._count
-        if self._rate is None:
+        left = None if self.limit is None else self.limit - self._count
+        if self.rate is None:
             return timeout_ms, left
         now = time.monotonic()
         self._due = max(self._due, now - CATCH_UP_S)
         if self._due > now:
             return min(timeout_ms, int((self._due - now) * 1000) + 1), 0
-        allowed = int((now - self._due) * self._rate) + 1
+        allowed = int((now - self._due) * self.rate) + 1
         return timeout_ms, allowed if left is None else min(left, allowed)
 
     def show(self, taken: Sequence[ConsumerRecord]) -> None:
         """Print these records, and count them."""
         if taken:
-            if self._rate is not None:
-                self._due += len(taken) / self._rate
-            self._write(taken)
+            if self.rate is not None:
+                self._due += len(taken) / self.rate
+            self.write(taken)
             self._count += len(taken)
             if self.grep is None:
                 self._idle_at = None
@@ -130,7 +123,7 @@ class Reading:
         timeout_ms, left = self.allowance(timeout_ms)
         if left == 0:
             return consumer.poll(timeout_ms, limit=0)
-        taken = consumer.poll(timeout_ms, limit=left, stops_at_end=self._exits_at_end)
+        taken = consumer.poll(timeout_ms, limit=left, stops_at_end=self.exits_at_end)
         deleted = consumer.take_deleted()
         if self.grep is not None and (deleted or (taken and sys.stdout.isatty())):
             self.grep.erase()
@@ -143,7 +136,7 @@ class Reading:
         return taken
 
     def _print_idle(self, consumer: Consumer) -> None:
-        if consumer.is_at_end and consumer.assignment and not self._exits_at_end:
+        if consumer.is_at_end and consumer.assignment and not self.exits_at_end:
             if self.grep is not None:
                 self.grep.report()
             begins_at_end = self.position.place is Place.END
@@ -167,7 +160,7 @@ class Reading:
         try:
             known = listed()
         except ApiError as error:
-            if error.code is ErrorCode.REQUEST_TIMED_OUT and not self._exits_at_end:
+            if error.code is ErrorCode.REQUEST_TIMED_OUT and not self.exits_at_end:
                 return  # no broker responds; the consumer waits for them
             raise
         if not set(self.topics) <= set(known):
@@ -178,7 +171,7 @@ class Reading:
             if topic not in self._missing:
                 continue
             near = similar_names(topic, known)
-            if not self._exits_at_end:
+            if not self.exits_at_end:
                 similar = f" (did you mean {' or '.join(near)}?)" if near else ""
                 waiting.say(f"topic {topic} does not exist", f"{similar}; waiting for it")
                 continue

@@ -10,6 +10,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
+from dataclasses import dataclass
 
 import typer
 
@@ -61,25 +62,23 @@ class _RecordRefused(Exception):
     """A record of a transaction was refused. The end of the transaction raises the reason."""
 
 
+@dataclass(eq=False)
 class Sender:
     """Sends records at the requested rate, and counts those that are acknowledged.
 
     The methods that count are `uninterrupted`, so that the report after Ctrl-C is exact."""
 
-    def __init__(
-        self,
-        producer: Producer,
-        settings: ProducerSettings,
-        topic: str,
-        at: str,
-        rate: float | None,
-    ) -> None:
-        """`settings`: those of the producer. `at`: the result of `kafka.where`, for hints."""
-        self._producer = producer
-        self._settings = settings
-        self._topic = topic
-        self._at = at
-        self._pause_s = 1 / rate if rate else 0.0
+    producer: Producer
+    settings: ProducerSettings
+    """The settings of the producer."""
+    topic: str
+    at: str
+    """The result of `kafka.where`, for hints."""
+    rate: float | None
+    """The most records per second."""
+
+    def __post_init__(self) -> None:
+        self._pause_s = 1 / self.rate if self.rate else 0.0
         self._due = time.monotonic()
         self._sent = 0
         self._acknowledged = 0
@@ -97,7 +96,7 @@ class Sender:
     def handling_signals(self) -> AbstractContextManager[None]:
         """In the block, SIGTERM and SIGHUP abort a transaction as Ctrl-C does, because readers
         would otherwise wait for it."""
-        numbers = [] if self._settings.transactional_id is None else [signal.SIGTERM, signal.SIGHUP]
+        numbers = [] if self.settings.transactional_id is None else [signal.SIGTERM, signal.SIGHUP]
         return handling(numbers, signal.default_int_handler)
 
     @contextmanager
@@ -105,7 +104,7 @@ class Sender:
         """Send the records of the block in one transaction. It is committed at the end of the
         block, or aborted with `aborts` and after an exception."""
         self._commits = not aborts
-        with self._producer.transaction() as transaction:
+        with self.producer.transaction() as transaction:
             with suppress(_RecordRefused):
                 yield
                 # Aborted records are written, too: only readers with `read_committed` skip them.
@@ -122,8 +121,8 @@ class Sender:
             return b""
         descriptor = sys.stdin.fileno()
         while not select.select([descriptor], [], [], 0)[0]:
-            if self._producer.is_idle:
-                self._producer._raise_failure()
+            if self.producer.is_idle:
+                self.producer._raise_failure()
                 select.select([descriptor], [], [], FAILURE_CHECK_S)
             else:
                 self._poll(INPUT_CHECK_MS)
@@ -131,13 +130,13 @@ class Sender:
 
     @uninterrupted
     def _poll(self, timeout_ms: int) -> None:
-        self._check(self._producer.poll(timeout_ms))
+        self._check(self.producer.poll(timeout_ms))
 
     @uninterrupted
     def send(
         self, record: Input, key: bytes | None, headers: list[Header], partition: int | None
     ) -> None:
-        self._producer._raise_failure()
+        self.producer._raise_failure()
         timestamp_ms = record.timestamp_ms
         if (
             timestamp_ms is not None
@@ -150,8 +149,8 @@ class Sender:
                 " milliseconds, and this one may be in seconds"
             )
         keeps_line = record.partition is not None or len(record.value or b"") >= LARGE_BYTES
-        self._producer.send(
-            self._topic,
+        self.producer.send(
+            self.topic,
             record.value,
             record.key if key is None else key,
             [*headers, *record.headers] if record.headers else headers,
@@ -165,7 +164,7 @@ class Sender:
             while (left_ms := int((self._due - time.monotonic()) * 1000)) > 0:
                 self._poll(left_ms)
         elif self._sent % RESULT_CHECK_RECORDS == 0:
-            self._check(self._producer.take())
+            self._check(self.producer.take())
 
     def finish(self) -> None:
         """Wait until all records are acknowledged, and print how many there were."""
@@ -183,7 +182,7 @@ class Sender:
         """End after Ctrl-C. Records in flight may still be acknowledged for GIVE_UP_S."""
         self._wait_for_in_flight()
         self._report()
-        if self._acknowledged < self._sent or self._settings.transactional_id is not None:
+        if self._acknowledged < self._sent or self.settings.transactional_id is not None:
             raise typer.Exit(128 + 2)
 
     def fail(self, problem: UsageError | ApiError) -> None:
@@ -193,7 +192,7 @@ class Sender:
         if failed is not None:
             size = len(failed.value or b"") + len(failed.key or b"") + OVERHEAD_BYTES
         if problem.__class__ is ApiError:
-            refused = problem.code, str(problem), self._topic, self._at
+            refused = problem.code, str(problem), self.topic, self.at
             problem = options.refusal(*refused, lacks_topic=not self._has_partition, size=size)
         if isinstance(problem, ApiError):
             raise self._transaction_failed(problem) from None
@@ -209,27 +208,27 @@ class Sender:
                 "it is longer than the setting transaction.max.timeout.ms of the brokers",
                 "--transaction-timeout 1m",
             )  # fmt: skip
-        hint = naming("transaction describe", self._settings.transactional_id or "", self._at)
+        hint = naming("transaction describe", self.settings.transactional_id or "", self.at)
         return UsageError(str(problem), problem.code.name, hint)
 
     @uninterrupted
     def _flush(self) -> None:
         """Wait until all records are acknowledged. Raises ApiError if one is refused, and
         UsageError if the brokers do not respond in time."""
-        timeout_ms = self._settings.delivery_timeout_ms + self._settings.request_ms
-        is_done = self._producer.flush(timeout_ms / 1000 + LATE_S)
-        self._check(self._producer.take())
-        self._producer._raise_failure()
+        timeout_ms = self.settings.delivery_timeout_ms + self.settings.request_ms
+        is_done = self.producer.flush(timeout_ms / 1000 + LATE_S)
+        self._check(self.producer.take())
+        self.producer._raise_failure()
         if not is_done:
             raise UsageError(
                 "not all records were acknowledged",
                 "the brokers did not respond in time",
-                f"kcluster topic describe {self._topic}{self._at}",
+                f"kcluster topic describe {self.topic}{self.at}",
             )
 
     def _wait_for_in_flight(self) -> None:
-        self._producer.flush(GIVE_UP_S)
-        self._count(self._producer.take())
+        self.producer.flush(GIVE_UP_S)
+        self._count(self.producer.take())
 
     def _check(self, events: list[Delivered | Failed]) -> None:
         """Count acknowledged records. A refused one raises ApiError, which ends the command."""
@@ -257,21 +256,21 @@ class Sender:
 
     def _so_far(self) -> str:
         """How many records of this command were acknowledged, as a phrase."""
-        if self._settings.transactional_id is not None:
-            return f"transaction {self._settings.transactional_id} was aborted"
+        if self.settings.transactional_id is not None:
+            return f"transaction {self.settings.transactional_id} was aborted"
         if self._acknowledged < self._sent:
             return f"{self._acknowledged:,} of {counted(self._sent, 'record')} were acknowledged"
         verb = "was" if self._acknowledged == 1 else "were"
         return f"{counted(self._acknowledged, 'record')} before it {verb} written"
 
     def _report(self) -> None:
-        if self._settings.transactional_id is not None:
-            self._report_transaction(self._settings.transactional_id)
+        if self.settings.transactional_id is not None:
+            self._report_transaction(self.settings.transactional_id)
             return
         if self._acknowledged == 1 and self._last is not None and self._last.base_offset >= 0:
             output.tick(f"written to {self._last.tp} at offset {self._last.base_offset}")
             return
-        written = f"{counted(self._acknowledged, 'record')} written to {self._topic}"
+        written = f"{counted(self._acknowledged, 'record')} written to {self.topic}"
         if missing := self._sent - self._acknowledged:
             output.note(f"{written}; {missing:,} not acknowledged")
         else:
@@ -281,13 +280,13 @@ class Sender:
         written = counted(self._acknowledged, "record")
         match self._outcome:
             case TransactionOutcome.COMMITTED:
-                output.tick(f"transaction {name} committed: {written} written to {self._topic}")
+                output.tick(f"transaction {name} committed: {written} written to {self.topic}")
             case TransactionOutcome.ABORTED:
                 output.note(f"transaction {name} aborted: read_committed skips its {written}")
             case TransactionOutcome.UNKNOWN:
                 output.note(
                     f"it is not known whether transaction {name} was committed; see: kcluster"
-                    f" transaction describe {name}{self._at}"
+                    f" transaction describe {name}{self.at}"
                 )
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.cli import main
 from kcluster.cli.framework import loader, numbers, parameters
-from kcluster.cli.records import options
+from kcluster.client import positions
 from kcluster.client_core.places import From, Place
 from kcluster.errors import UsageError
 
@@ -67,7 +67,7 @@ def test_other_text_is_not_a_duration(text: str) -> None:
     ],
 )  # fmt: skip
 def test_positions_accept_numbers_with_units(text: str, place: From) -> None:
-    assert options.position(text) == place
+    assert positions.position(text) == place
 
 
 def test_every_option_that_is_a_number_takes_units() -> None:
