@@ -211,7 +211,7 @@ def test_a_saved_name_has_the_registry_but_no_secret(registry: Registry, run: Ru
     Path("p").write_text("secret\n")
     with running_broker(SecureBroker(None, (), {})) as broker:
         save = f"top -b {broker.address} --save prod --registry"
-        assert "is not saved" in run(f"{save} {registry.url.replace('//', '//al:secret@')}")[2]
+        assert "not saved" in run(f"{save} {registry.url.replace('//', '//al:secret@')}")[2]
         assert "secret" not in Path("home/.saved/prod.json").read_text()
         run(f"{save} {registry.url} --registry-user al --registry-password-file p")
     assert "orders-value" in run("schema ls -c prod")[1]

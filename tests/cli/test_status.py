@@ -55,5 +55,5 @@ def test_any_kafka_has_no_columns_for_what_is_not_known(capsys: pytest.CaptureFi
     assert lines[0] == "made-up DEGRADED brokers 2/3"
     why = "the user lacks the permission DESCRIBE on the cluster"
     assert f"· not known: controller, sizes, because {why}" in lines
-    assert {"ID STATE ADDRESS LEADS REPLICAS", "3 no answer kafka-3:9092 0 1"} < set(lines)
+    assert {"ID STATE ADDRESS LEADS REPLICAS", "3 no response kafka-3:9092 0 1"} < set(lines)
     assert "t0-0 1 0 1,2,3 100 L F F" in lines

@@ -415,7 +415,10 @@ def completed(hint: str, value: str | None, arguments: Sequence[str]) -> str:
     for word in arguments:
         line += word.split("=", 1) if word[:2] == "--" else [word]
     places = [at for at, word in enumerate(line) if word == value]
-    places = places or [at for at in range(1, len(line)) if line[at - 1 : at] == flag]
+    if flag and not places:
+        params = Commands(loader.commands(line[0])).find(line).command.params
+        names = next((param.opts for param in params if flag[0] in param.opts), flag)
+        places = [at for at in range(1, len(line)) if line[at - 1] in names]
     if places:
         line[places[0]] = words[-1]
     elif flag:

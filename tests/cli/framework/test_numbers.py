@@ -98,3 +98,17 @@ def test_a_wrong_number_is_explained(capsys: pytest.CaptureFixture[str]) -> None
     assert "'1.5' is not a whole number" in capsys.readouterr().err
     assert main.run(["load", "--size", "1M"]) == 2
     assert "1048576 is not in the range 1<=x<=900000" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("line", "hint"),
+    [
+        ("top --refresh soon", "top --refresh 5s"),
+        ("run --topic a:1 --topic b:x -- true", "run --topic a:1 --topic orders:6:3"),
+    ],
+)
+def test_a_hint_replaces_the_wrong_value(
+    line: str, hint: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main.run(line.split()) == 2
+    assert capsys.readouterr().err.splitlines()[-1].startswith(f"try: kcluster {hint}")

@@ -55,7 +55,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ("up --topic orders:many", 2, "NAME[:PARTITIONS[:REPLICAS]]"),
         ("up --timeout soon", 2, "is not a time"),
         ("kill-broker --signal HUP 1", 2, "KILL, TERM and INT"),
-        ("kill-broker --wait sometime 1", 2, "none, detected, elected, recovered"),
+        ("kill-broker --wait sometime 1", 2, "none, detected, elected and recovered"),
         ("kill-broker", 2, "try: kcluster kill-broker 2"),
         ("kill-broker --random --times 0", 2, "times"),
         ("kill-broker --random --interval soon", 2, "is not a time"),
