@@ -132,11 +132,13 @@ def test_hints_repeat_how_this_command_connects(monkeypatch: pytest.MonkeyPatch)
     command_hints.remember(
         ["topic", "describe", "a", "-b", "h:1", "--tls", "--user", "al ice", "--ca=x"]
     )
-    login = "--tls --user 'al ice' --ca=x"
+    options = "--tls --user 'al ice' --ca=x"
     assert command_hints.typed("try: kcluster topic ls, which") == (
-        f"try: kcluster topic ls -b h:1 {login}, which"
+        f"try: kcluster topic ls -b h:1 {options}, which"
     )
-    assert command_hints.typed("kcluster consume a -b h:1") == f"kcluster consume {login} a -b h:1"
+    assert (
+        command_hints.typed("kcluster consume a -b h:1") == f"kcluster consume {options} a -b h:1"
+    )
     assert command_hints.typed("kcluster events") == "kcluster events"
     command_hints.remember(["produce", "a", "-c", "x", "--user", "alice"])
     assert command_hints.typed("kcluster acl ls") == "kcluster acl ls -c x"

@@ -1,4 +1,4 @@
-"""`kcluster learn` without a screen: the list of lessons, and files with mistakes."""
+"""`kcluster learn` without the TUI: the list of lessons, and files with mistakes."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ def test_texts_for_javascript_and_go_are_quoted() -> None:
         assert {"zoë", 'a"b\\c', "/a b/ca.pem"} <= {json.loads(each) for each in quoted}
 
 
-def test_a_cluster_without_sign_in_needs_only_its_addresses() -> None:
+def test_a_cluster_without_authentication_needs_only_its_addresses() -> None:
     assert pasted_settings.librdkafka(PLAINTEXT).splitlines() == [
         "bootstrap.servers=127.0.0.1:19092",
         "security.protocol=PLAINTEXT",

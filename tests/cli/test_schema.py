@@ -1,4 +1,4 @@
-"""`kcluster schema`, the sign-in at a registry, and records with schemas on the command line."""
+"""`kcluster schema`, authentication at a registry, and records with schemas on the command line."""
 
 from __future__ import annotations
 

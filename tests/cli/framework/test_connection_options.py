@@ -1,4 +1,4 @@
-"""Commands that sign in, with a broker that the tests run in a thread."""
+"""Commands that authenticate, with a broker that the tests run in a thread."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ PASSWORD = "wonderland"
 
 @pytest.fixture
 def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return tmp_path_factory.mktemp("login")
+    return tmp_path_factory.mktemp("certificates")
 
 
 @pytest.fixture
@@ -33,11 +33,11 @@ def broker(directory: Path) -> Iterator[SecureBroker]:
         yield broker
 
 
-def test_a_command_signs_in(
+def test_a_command_authenticates(
     broker: SecureBroker, directory: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    login = ["--ca", f"{directory}/ca.pem", "--user", "alice"]
-    command = ["topic", "ls", "-b", broker.address, *login]
+    credentials = ["--ca", f"{directory}/ca.pem", "--user", "alice"]
+    command = ["topic", "ls", "-b", broker.address, *credentials]
     assert main.run([*command, "--password-file", f"{directory}/alice"]) == 0
     assert "orders" in capsys.readouterr().out
     (directory / "other").write_text("hidden")
@@ -47,7 +47,7 @@ def test_a_command_signs_in(
     assert "hidden" not in errors
 
 
-def test_a_saved_name_means_the_address_and_the_sign_in(
+def test_a_saved_name_means_the_address_and_the_credentials(
     broker: SecureBroker,
     directory: Path,
     capsys: pytest.CaptureFixture[str],
@@ -114,8 +114,8 @@ def test_an_address_may_have_a_protocol_and_a_ca_file_other_text(
 ) -> None:
     ca = directory / "ca.pem"
     ca.write_bytes("# Zürich\n".encode("latin-1") + ca.read_bytes() + "\ufeff✓".encode())
-    login = ["--ca", str(ca), "--user", "alice", "--password-file", f"{directory}/alice"]
-    assert main.run(["topic", "ls", "-b", f"SASL_SSL://{broker.address}", *login]) == 0
+    credentials = ["--ca", str(ca), "--user", "alice", "--password-file", f"{directory}/alice"]
+    assert main.run(["topic", "ls", "-b", f"SASL_SSL://{broker.address}", *credentials]) == 0
 
 
 def test_a_properties_file_without_an_address_is_for_a_local_cluster(

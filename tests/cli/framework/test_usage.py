@@ -212,7 +212,7 @@ def test_without_a_terminal_a_table_has_no_colours_and_is_not_cut_off(
     assert text.splitlines()[1].split()[1] == "-"
 
 
-def test_servers_do_not_import_libraries_of_the_command_line_or_the_screen() -> None:
+def test_servers_do_not_import_libraries_of_the_command_line_or_the_tui() -> None:
     code = (
         "import sys; import kcluster.processes.__main__, kcluster.processes.supervisor.startup,"
         " kcluster.processes.servers.broker, kcluster.processes.servers.coordinator;"
