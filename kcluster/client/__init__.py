@@ -1,4 +1,5 @@
-"""The Python client. It reaches any Kafka cluster by address, and a local one by name.
+"""This package is the Python client. It reaches any Kafka cluster by address, and a local one by
+name.
 
     from kcluster.client import Admin, Consumer, Producer
 
@@ -15,26 +16,19 @@
 AsyncProducer, AsyncConsumer and AsyncAdmin have the same methods, as coroutines. The files:
 
     producer, consumer, admin, asynchronous   the public classes
-    producer_calls, consumer_calls            what both kinds of producers and consumers share
-    admin_calls                               the same for Admin and AsyncAdmin
-    generated                                 the methods and coroutines that wait
-    interrupts                                holds back KeyboardInterrupt until it does no harm
-    share_consumer, async_share_consumer      members of share groups; `share_calls` is their base
+    share_consumer, async_share_consumer      the public classes for members of share groups
+    producer_calls, consumer_calls,           the base classes that a client for threads shares with
+    admin_calls, share_calls                  the one for asyncio
+    consumer_session                          the state machines of one consumer
     transactions                              the transactions of both kinds of producers
-    running                                   the base of all clients, and how their methods wait
-    in_threads, in_event_loop                 run a client for the threads of a program, or asyncio
-    driver                                    runs a state machine of `client_core` over a transport
-    over_bus, over_tcp                        the transports: ZeroMQ and TCP; `connect` chooses one
-    lookup                                    addresses of host names, for `over_tcp`
-    security                                  how a client encrypts its connections, and who it is;
-                                              `secure_tcp` and `access` apply it to connections
-    properties, jaas, key_stores              read it from the files of Java's clients
-    trust_marks                               which PKCS12 files Java takes as trust stores
-    local_user                                finds it for a user of a local cluster
-    wakeup                                    ends the wait for sockets from another thread
-    positions, trimming                       positions as users type them, and deleting old records
-    resetting                                 moving the committed offsets of a group
     arguments                                 checks and converts the arguments of public methods
+    positions, trimming                       positions as users type them, and deleting old records
+    resetting                                 moves the committed offsets of a group
+    read_only                                 refuses requests that would change a read-only cluster
+    generated/                                the methods and coroutines that wait
+    runners/                                  runs a state machine in threads or in asyncio
+    transport/                                sends requests over TCP or ZeroMQ
+    security/                                 the settings for TLS and authentication
 """
 
 from __future__ import annotations

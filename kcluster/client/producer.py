@@ -8,7 +8,7 @@ partition keep their order, and a failed request is repeated until `delivery_tim
 The state machine is in `kcluster/client_core/producer.py`.
 
 Any number of threads can share a producer. A background thread sends what is due while the program
-does something else. See `in_threads.py`.
+does something else. See `runners/threads.py`.
 
 After a fork, the producer of the child process begins anew with an empty buffer, and that of the
 parent goes on. One with a transactional id cannot be used in the child.

@@ -1,4 +1,4 @@
-"""A real cluster that belongs to one Python program, such as a test.
+"""This package runs a real cluster that belongs to one Python program, such as a test.
 
     from kcluster import Cluster
 

@@ -6,7 +6,7 @@ Each method that waits is a generator that yields the longest time to wait:
         def _waiting_poll(self, ...) -> Waiting[list[ConsumerRecord]]:
             yield 100                             # wait until something happens, at most 100 ms
 
-`in_threads.BlockingRunner` and `in_event_loop.AsyncRunner` run these generators. The package
+`threads.BlockingRunner` and `asyncio.AsyncRunner` run these generators. The package
 `generated` has the method `poll` and the coroutine `poll` that hand this one to them.
 """
 

@@ -3,7 +3,7 @@
     Access(security).encrypted(socket, host)   the socket with TLS, on which the handshake is due
     Access(security).sign_in()                 the requests with which a connection begins
 
-`over_tcp` uses it without blocking, and `open_socket` for programs that have a plain socket.
+`secure_tcp` uses it without blocking, and `open_socket` for programs that have a plain socket.
 """
 
 from __future__ import annotations

@@ -1,9 +1,11 @@
-"""Operations of several steps on a running cluster, which commands and `Cluster` share.
+"""This package has the operations of several steps that commands and `Cluster` share.
 
 An operation reports its progress to a callback, returns a result, and prints nothing. It raises a
 UsageError when it misses its goal.
 
-    restart         restarts one broker after another
-    reassign        chooses the moves of a reassignment
-    remove_broker   removes a broker after moving its replicas
+    restart             restarts one broker after another
+    reassign            chooses the moves of a reassignment from what a user has named
+    reassignment_plan   plans which brokers get the replicas of partitions
+    reassigner          starts, awaits and cancels reassignments, and sets their throttle
+    remove_broker       removes a broker after moving its replicas
 """

@@ -28,8 +28,7 @@ from kcluster.errors import (
     NotFound,
     UsageError,
 )
-from kcluster.tools.copy import acls as rights
-from kcluster.tools.copy import groups, transactions
+from kcluster.tools.copy import acls, groups, transactions
 from kcluster.tools.copy.masks.masking import Doubt, Masks
 from kcluster.tools.copy.records import RecordCopy
 from kcluster.tools.copy.report import Plan, Problem, Report, Result, Watcher
@@ -204,9 +203,9 @@ class Copy:
     def _plan_acls(self) -> None:
         side = "source"
         try:
-            self._acls = rights.read(self._source)
+            self._acls = acls.read(self._source)
             side = "target"
-            rights.read(self._target)
+            acls.read(self._target)
             self.plan.acls = len(self._acls)
         except ApiError as error:
             why = {
@@ -214,7 +213,7 @@ class Copy:
                 ErrorCode.CLUSTER_AUTHORIZATION_FAILED: f"the {side} hides them from this user",
             }.get(error.code, f"the {side} does not show them: {error}")
             self.plan.notes.append(Problem("ACLs", f"not copied, since {why}"))
-        self.plan.users_to_create = rights.missing_users(self._source, self._target, self._acls)
+        self.plan.users_to_create = acls.missing_users(self._source, self._target, self._acls)
 
     def _plan_groups(self) -> None:
         plan = self.plan
@@ -438,8 +437,8 @@ class Copy:
 
     def _write_acls(self) -> None:
         if self.plan.acls is not None:
-            acls, self._acls = self._acls, []
-            for text in rights.write(self._target, acls):
+            unwritten, self._acls = self._acls, []
+            for text in acls.write(self._target, unwritten):
                 self._differs(Problem("ACLs", text))
 
     def _problem(self, finding: Finding) -> Problem:

@@ -20,13 +20,12 @@ from kcluster.errors import UsageError
 from kcluster.registry.client import Refused, RegistryClient
 from kcluster.registry.formats.schema import InvalidSchema
 from kcluster.registry.values import Values
-from kcluster.tools.copy.masks import versions as mask_versions
 from kcluster.tools.copy.masks.fields import FieldMasker
 from kcluster.tools.copy.masks.mistakes import nearest_field, nearest_topic
 from kcluster.tools.copy.masks.pseudonyms import Pseudonyms, read_secret
 from kcluster.tools.copy.masks.records import RecordMasker, searches_in
 from kcluster.tools.copy.masks.rules import FieldPath, MaskRule, path_text, plain, read_rules
-from kcluster.tools.copy.masks.versions import Version
+from kcluster.tools.copy.masks.versions import Version, renamed, subjects_of, versions_of
 from kcluster.wire.records.batches import Record
 
 PATHS_MAX: Final = 5_000
@@ -258,8 +257,8 @@ class Masks:
         if self._registry is None or not any(each.rest for each in searches):
             return
         try:
-            for subject in mask_versions.subjects_of(self._registry, own, id):
-                versions = mask_versions.versions_of(self._registry, subject, part)
+            for subject in subjects_of(self._registry, own, id):
+                versions = versions_of(self._registry, subject, part)
                 self._try_versions(topic, part, versions)
         except (Refused, InvalidSchema) as error:
             if isinstance(error, Refused) and error.status not in (401, 403):
@@ -279,7 +278,7 @@ class Masks:
             masker.value(version.example((part,)), searches_in(part, list(topic.uses)), (part,))
             self._note(topic, masker, is_sample=True)
             tried.append((version, masker))
-        for rule, text, new in mask_versions.renamed(tried):
+        for rule, text, new in renamed(tried):
             topic.doubts[Doubt(topic.name, text, _hint(new, rule), is_mistake=True)] = None
 
 
