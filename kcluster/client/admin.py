@@ -69,7 +69,7 @@ class _ReadOnlyAdmin(Admin):
 
 
 def admin_for(
-    to: Target, timeout_ms: int = OPERATION_MS, patience: Timeouts = FOR_COMMANDS
+    to: Target, timeout_ms: int = OPERATION_MS, timeouts: Timeouts = FOR_COMMANDS
 ) -> Admin:
     """Connect to the cluster of a `Target`. The caller closes the client."""
     return (_ReadOnlyAdmin if to.is_read_only else Admin)(
@@ -78,5 +78,5 @@ def admin_for(
         user=to.user,
         security=to.security,
         timeout_ms=timeout_ms,
-        timeouts=patience,
+        timeouts=timeouts,
     )

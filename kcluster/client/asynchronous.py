@@ -14,7 +14,7 @@ retries are handled whenever the program awaits anything.
 method that waits does.
 
 A client of a cluster given by name asks its supervisor for the brokers. That blocks the event loop,
-usually for less than a millisecond: in the constructor, and when a broker does not answer.
+usually for less than a millisecond: in the constructor, and when a broker does not respond.
 """
 
 from __future__ import annotations

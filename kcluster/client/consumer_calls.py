@@ -445,7 +445,7 @@ class ConsumerCalls(Runner):
                 raise group.problem
             if deadline.is_over:
                 raise TransactionAborted(
-                    ErrorCode.REQUEST_TIMED_OUT, "the group coordinator has not answered in time"
+                    ErrorCode.REQUEST_TIMED_OUT, "the group coordinator has not responded in time"
                 )
             yield deadline.wait_ms()
         if group.taken_away:

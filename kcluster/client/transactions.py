@@ -63,7 +63,7 @@ def initialize(producer: ProducerCalls) -> Waiting[None]:
             raise TransactionAborted(
                 ErrorCode.REQUEST_TIMED_OUT,
                 f"no transaction could begin within {core.settings.delivery_timeout_ms} ms: the"
-                " transaction coordinator does not answer, or is still ending the previous one",
+                " transaction coordinator does not respond, or is still ending the previous one",
             )
         yield deadline.wait_ms()
         yield CALLBACKS
@@ -86,7 +86,7 @@ def send_offsets(producer: ProducerCalls, consumer: ConsumerCalls) -> Waiting[No
     deadline = Timeout(core.settings.delivery_timeout_ms)
     while not transactions.has_sent_offsets:
         if deadline.is_over:
-            why = "the group coordinator has not answered in time"
+            why = "the group coordinator has not responded in time"
             transactions.fail(ErrorCode.REQUEST_TIMED_OUT, why)
         else:
             yield deadline.wait_ms()

@@ -28,7 +28,7 @@ from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataResponse
 
 ANY: Final = -(1 << 31)
-"""In place of a broker id: any broker. When one does not answer, the next request goes to
+"""In place of a broker id: any broker. When one does not respond, the next request goes to
 another."""
 
 OPERATION_MS: Final = 30_000
@@ -36,7 +36,7 @@ OPERATION_MS: Final = 30_000
 
 LOOKUPS: Final = (MetadataRequest, FindCoordinatorRequest)
 """The requests with which operations begin. They are also sent to another broker when the first one
-does not answer soon."""
+does not respond soon."""
 
 OPERATION: Final = "an operation"
 """The subject in `Waits` for the pauses of all operations."""
@@ -145,7 +145,7 @@ class AdminCore:
         return running
 
     def _add(self, operation: Operation[T], deadline_ms: int | None) -> Running[T]:
-        running = Running(operation, deadline_ms, self.exchange.patience.quota_ms)
+        running = Running(operation, deadline_ms, self.exchange.timeouts.quota_ms)
         if deadline_ms is not None:
             self._deadlines[running] = None
         return running
@@ -169,7 +169,7 @@ class AdminCore:
                 self._advance(running, result, now_ms, error)
         for running in [each for each in self._deadlines if (each.deadline_ms or 0) <= now_ms]:
             why = self.exchange.why_unreachable()
-            message = f"no broker answered in time{': ' if why else ''}{why}"
+            message = f"no broker responded in time{': ' if why else ''}{why}"
             self._throw(running, ApiError(ErrorCode.REQUEST_TIMED_OUT, message))
 
     def next_deadline(self) -> int | None:
@@ -225,7 +225,7 @@ class AdminCore:
             future.on_done = resume
 
     def _pause(self, running: Running[Any], pause: Pause, now_ms: int) -> None:
-        pause_ms = self.exchange.patience.backoff_ms if pause.ms is None else pause.ms
+        pause_ms = self.exchange.timeouts.backoff_ms if pause.ms is None else pause.ms
         number = running.step
         self.exchange.waits.note(OPERATION, now_ms, why=pause.why)
         if pause.is_for_quota and running.deadline_ms is not None:

@@ -2,7 +2,7 @@
 
 After an unclean election, or when a cluster was restored from a snapshot, the log may lack records
 that were read, and have others with their offsets. So each fetch names the leader epoch of the last
-record that was read, and the leader answers where its log diverges. The consumer continues there
+record that was read, and the leader says where its log diverges. The consumer continues there
 (KIP-595). A group commits this epoch with each offset, so that the next reader notices it, too
 (KIP-320).
 """

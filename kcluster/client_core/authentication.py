@@ -1,7 +1,7 @@
 """Authenticates at a broker with SASL: which requests a new connection sends before all others.
 
-    SaslExchange.begin()          the first request frame
-    SaslExchange.answered(frame)  the next one, or None when the client is authenticated
+    SaslExchange.begin()              the first request frame
+    SaslExchange.on_response(frame)   the next one, or None when the client is authenticated
 
 ApiVersions tells which version of SaslAuthenticate the broker has. SaslHandshake names the
 mechanism, and SaslAuthenticate carries its tokens. A session may have an end. Before it, the client
@@ -43,7 +43,7 @@ HANDSHAKE_VERSION: Final = 1
 AUTHENTICATE_VERSION: Final = 1
 """Version 2 only has another encoding."""
 
-NO_SASL: Final = "nobody can sign in at this port"
+NO_SASL: Final = "nobody can authenticate at this port"
 
 
 class OtherMechanism(Refused):
@@ -77,7 +77,7 @@ class SaslExchange:
             SaslHandshakeRequest(mechanism=self._credentials.mechanism), HANDSHAKE_VERSION
         )
 
-    def answered(self, frame: bytes | memoryview) -> bytes | None:
+    def on_response(self, frame: bytes | memoryview) -> bytes | None:
         """Take a response, without its length. Raises Refused, OtherMechanism or
         RemoteProtocolError."""
         if self._request is ApiVersionsRequest:
@@ -92,7 +92,7 @@ class SaslExchange:
             if chosen.error_code == ErrorCode.UNSUPPORTED_SASL_MECHANISM:
                 raise OtherMechanism(self._credentials.mechanism, chosen.mechanisms)
             if chosen.error_code:
-                # A listener without SASL answers ILLEGAL_SASL_STATE.
+                # A listener without SASL responds with ILLEGAL_SASL_STATE.
                 is_without = chosen.error_code == ErrorCode.ILLEGAL_SASL_STATE
                 raise Refused(NO_SASL if is_without else error_name(chosen.error_code))
             return self._authenticate(next(self._tokens))
@@ -125,5 +125,5 @@ def choose(offered: list[str], *, is_encrypted: bool) -> str:
 
 def _read(response: type[M], frame: bytes | memoryview, version: int) -> M:
     if frame[:4] != CORRELATION_BYTES:
-        raise RemoteProtocolError("the answer belongs to another request")
+        raise RemoteProtocolError("the response belongs to another request")
     return decode(response, frame, version, len(CORRELATION_BYTES))

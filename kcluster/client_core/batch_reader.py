@@ -110,12 +110,12 @@ def _results(
 class BatchReader:
     """Reads the batches of one partition from its leader.
 
-    A leader that has not answered after `request_ms` is looked up again."""
+    A leader that has not responded after `request_ms` is looked up again."""
 
     def __init__(self, *, is_committed: bool = False, request_ms: int | None = None) -> None:
         self._is_committed, self._request_ms = is_committed, request_ms
         self.leader = NO_LEADER
-        """The leader, if it has answered the last Fetch."""
+        """The leader, if it has responded to the last Fetch."""
         self.topic_id: TopicId | None = None
         """The id that the topic had when the leader was looked up; None if it did not exist."""
         self.end_offset = 0
@@ -141,7 +141,7 @@ class BatchReader:
             return Fetched(error=ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
         if position.topic_id not in (ZERO_TOPIC_ID, self.topic_id):
             return Fetched(error=ErrorCode.INCONSISTENT_TOPIC_ID)
-        # The leader is looked up again unless it answers, also after the operation's timeout.
+        # The leader is looked up again unless it responds, also after the operation's timeout.
         leader, self.leader = self.leader, NO_LEADER
         wanted = PartitionFetch(leader, position, self._is_committed)
         [fetched] = yield from fetch([wanted], self._request_ms)
@@ -165,7 +165,7 @@ class BatchReader:
             if topic.error_code not in ASK_AGAIN:
                 ops.refuse(topic.error_code)
             try:
-                # A new leader answers this only when it knows all that is committed (KIP-207).
+                # A new leader responds only when it knows all that is committed (KIP-207).
                 end = (yield from ops.offsets([tp], ops.LATEST, isolation_level))[tp]
             except ApiError as error:
                 if error.code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:

@@ -363,7 +363,7 @@ class ConsumerCore:
         self, state: AssignedPartition, now_ms: int, code: ErrorCode = ErrorCode.NONE
     ) -> None:
         self.exchange.waits.note(state.tp, now_ms, code)
-        state.waits_until_ms = now_ms + self.exchange.patience.backoff_ms
+        state.waits_until_ms = now_ms + self.exchange.timeouts.backoff_ms
         self.exchange.refresh_soon(now_ms)
 
     def _give_up(self, state: AssignedPartition, error: ApiError) -> None:
@@ -383,15 +383,15 @@ class ConsumerCore:
         def done(response: ListOffsetsResponse | None, now_ms: int) -> None:
             if response is None:
                 self.exchange.avoid(leader)
-            answers = {
-                (topic.name, answer.partition_index): answer
+            parts = {
+                (topic.name, part.partition_index): part
                 for topic in (response.topics if response is not None else ())
-                for answer in topic.partitions
+                for part in topic.partitions
             }
             for state, generation in asked:
                 if generation == state.generation:
                     state.is_asking = False
-                    self._looked_up(state, timestamps[state.tp], answers.get(state.tp), now_ms)
+                    self._looked_up(state, timestamps[state.tp], parts.get(state.tp), now_ms)
             self._pump_now(now_ms)
 
         self.exchange.ask_leader(
@@ -408,13 +408,13 @@ class ConsumerCore:
         self,
         state: AssignedPartition,
         timestamp: int,
-        answer: ListOffsetsPartitionResponse | None,
+        part: ListOffsetsPartitionResponse | None,
         now_ms: int,
     ) -> None:
-        if answer is None:
+        if part is None:
             self._retry_later(state, now_ms)
             return
-        code = ErrorCode(answer.error_code)
+        code = ErrorCode(part.error_code)
         if code in ASK_AGAIN:
             self._retry_later(state, now_ms, code)
             return
@@ -422,7 +422,7 @@ class ConsumerCore:
             self._give_up(state, ApiError(code, f"{state.tp}: {code.name}"))
             return
         self.exchange.waits.end(state.tp)
-        state.lookup[timestamp] = answer.offset
+        state.lookup[timestamp] = part.offset
         if problem := state.place():
             self._give_up(state, ApiError(ErrorCode.OFFSET_OUT_OF_RANGE, problem))
         if state.start.place is Place.NEAREST and state.position > state.start.value:
@@ -471,7 +471,7 @@ class ConsumerCore:
             FETCH_VERSION,
             done,
             now_ms=now_ms,
-            timeout_ms=wait_ms + self.exchange.patience.request_ms,
+            timeout_ms=wait_ms + self.exchange.timeouts.request_ms,
             wait_ms=wait_ms,
         )
 

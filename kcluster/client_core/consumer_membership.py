@@ -6,7 +6,7 @@
                    '----- next poll ------- AWAY
 
     OUT         is not in the group: before `join`, after `leave`, or after a permanent error
-    JOINING     sends heartbeats with epoch 0, until the coordinator answers with another one
+    JOINING     sends heartbeats with epoch 0, until the coordinator responds with another one
     STABLE      sends heartbeats, and takes the partitions that the coordinator assigns
     GIVING_UP   the owner commits offsets and stops reading: revoked partitions, or all of them when
                 the member leaves
@@ -54,7 +54,7 @@ COMES_BACK: Final = -2
 for a while."""
 
 HEARTBEAT_MS: Final = 1_000
-"""Time between heartbeats until the coordinator has answered with its own."""
+"""Time between heartbeats until the coordinator has responded with its own."""
 
 FENCED: Final = frozenset(
     {
@@ -287,7 +287,7 @@ class ConsumerMembership(Member):
         elif code in NOT_YET:
             self.coordination.refused(code, now_ms)
             self._sends_all_fields = True
-            self._at_ms = now_ms + self.exchange.patience.backoff_ms
+            self._at_ms = now_ms + self.exchange.timeouts.backoff_ms
         else:
             why = message or code.name
             self._end(ApiError(code, f"{self.coordination.name}: {why}"), now_ms)

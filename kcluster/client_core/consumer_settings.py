@@ -17,9 +17,9 @@ class ConsumerSettings:
     """How a consumer fetches. The names of Kafka's settings stand in brackets."""
 
     max_wait_ms: int = 500
-    """How long a broker waits for `min_bytes` before it answers (`fetch.max.wait.ms`)."""
+    """How long a broker waits for `min_bytes` before it responds (`fetch.max.wait.ms`)."""
     min_bytes: int = 1
-    """A broker answers as soon as it has this number of bytes of records (`fetch.min.bytes`)."""
+    """A broker responds as soon as it has this number of bytes of records (`fetch.min.bytes`)."""
     max_bytes: int = 50 << 20
     """Largest size of a response (`fetch.max.bytes`)."""
     partition_max_bytes: int = 1 << 20

@@ -1,6 +1,6 @@
 """Finds the coordinator of a group or of a transactional id, and sends requests to it.
 
-When the coordinator is lost, or answers that it is no longer the coordinator, it is looked up again
+When the coordinator is lost, or says that it is no longer the coordinator, it is looked up again
 with FindCoordinator. The sender of a request gets the error, or None, and repeats the request
 itself. Consumers use the second connection of the broker (`second_connection`), so that a heartbeat
 does not wait behind a Fetch.
@@ -81,10 +81,10 @@ class Coordination:
         broker = self.broker
         assert broker is not None
 
-        def on_response(answer: Any, now_ms: int) -> None:
-            if answer is None:
+        def on_response(response: Any, now_ms: int) -> None:
+            if response is None:
                 self.lost(broker, now_ms)
-            done(answer, now_ms)
+            done(response, now_ms)
 
         to, response = broker if overtakes else self._connection(broker), api_of(request).response
         self.exchange.ask(
@@ -95,16 +95,16 @@ class Coordination:
         return second_connection(broker) if self._has_fetches else broker
 
     def refused(self, code: ErrorCode, now_ms: int) -> None:
-        """The coordinator has answered with this error. Look it up again if that may help."""
+        """The coordinator has responded with this error. Look it up again if that may help."""
         if code in ELSEWHERE and self.broker is not None:
             self.lost(self.broker, now_ms)
 
     def lost(self, broker: int, now_ms: int) -> None:
-        """This broker is no longer the coordinator, or does not answer. Look it up again."""
+        """This broker is no longer the coordinator, or does not respond. Look it up again."""
         if self.broker != broker:
             return
         self.broker = None
-        pause_ms = self.exchange.patience.backoff_ms
+        pause_ms = self.exchange.timeouts.backoff_ms
         if now_ms - self._found_ms >= pause_ms:
             self.find(now_ms)
         else:
@@ -132,17 +132,17 @@ class Coordination:
 
     def _found(self, response: FindCoordinatorResponse | None, now_ms: int) -> None:
         self._is_finding = False
-        answer: Coordinator | FindCoordinatorResponse | None = response
+        result: Coordinator | FindCoordinatorResponse | None = response
         if response is not None and response.coordinators:
-            answer = response.coordinators[0]
-        if answer is not None and answer.error_code == ErrorCode.NONE:
-            self.broker, self._found_ms = answer.node_id, now_ms
+            result = response.coordinators[0]
+        if result is not None and result.error_code == ErrorCode.NONE:
+            self.broker, self._found_ms = result.node_id, now_ms
             self.exchange.waits.end(self.name)
             self.on_found(now_ms)
             return
-        code = ErrorCode(answer.error_code) if answer is not None else ErrorCode.NONE
+        code = ErrorCode(result.error_code) if result is not None else ErrorCode.NONE
         if code and code not in NOT_YET:
-            why = answer.error_message if answer is not None else ""
+            why = result.error_message if result is not None else ""
             self.problem = ApiError(code, f"{self.name}: {why or code.name}")
             self.on_found(now_ms)
             return
@@ -152,4 +152,4 @@ class Coordination:
             reason = f"{self.name} has no coordinator: its partition of {topic} has no leader"
         waited_ms = self.exchange.waits.note(self.name, now_ms, code, reason)
         self.exchange.try_another()
-        self.exchange.later(now_ms + self.exchange.patience.pause_ms(waited_ms), self.find)
+        self.exchange.later(now_ms + self.exchange.timeouts.pause_ms(waited_ms), self.find)

@@ -5,11 +5,11 @@ client all use it.
 
 The leader of a partition comes from Metadata, or from the error response of a broker that is no
 longer the leader (KIP-951). The one with the higher leader epoch counts. When a leader hangs, its
-connections stay open. So Metadata is also requested while a leader does not answer, and the request
-counts as lost as soon as other brokers lead.
+connections stay open. So Metadata is also requested while a leader does not respond, and the
+request counts as lost as soon as other brokers lead.
 
 Metadata is requested after errors, and otherwise every `Timeouts.metadata_ms`, so that the client
-learns of new partitions. When a broker does not answer, the client also asks those that it was
+learns of new partitions. When a broker does not respond, the client also asks those that it was
 created with, because all brokers may have moved to other addresses (KIP-899).
 """
 
@@ -95,14 +95,14 @@ class Exchange(PendingRequests):
         self.on_created: Callable[[str], None] | None = None
         """Called with the name of a topic that exists now, and did not at first. With it, a topic
         is created only after a response has said that it is missing, which takes a second request:
-        otherwise our brokers would answer as if it had existed before."""
+        otherwise our brokers would respond as if it had existed before."""
         self._creates_topics = creates_topics
         self._turn = 0
         self._refreshing = False
         self._refresh_at_ms: int | None = None
         self._refresh_turn = 0
         """The position of the broker that was asked for Metadata last."""
-        self._is_unanswered = False
+        self._has_no_response = False
         """Whether the last Metadata request had no response."""
         self._incomplete_since_ms: int | None = None
         """Since when Metadata lacks a topic, a leader or any response, by the newest such fault;
@@ -139,7 +139,7 @@ class Exchange(PendingRequests):
         timeout_ms: int | None = None,
         brokers: Iterable[int] | None = None,
     ) -> None:
-        """Send a request that any broker can answer, and that changes nothing.
+        """Send a request that any broker can handle, and that changes nothing.
 
         A broker that hangs keeps its connections, so only the timeout would end its silence. That
         is why the next broker is asked, too, when there is no response after
@@ -152,9 +152,9 @@ class Exchange(PendingRequests):
         left = list(self.all_brokers() if brokers is None else brokers)
         asked: list[int] = []
         response = api_of(request).response
-        until_ms = now_ms + (self.patience.request_ms if timeout_ms is None else timeout_ms)
-        unanswered: dict[int, int] = {}
-        """Correlation ids of the requests that may still be answered, by broker."""
+        until_ms = now_ms + (self.timeouts.request_ms if timeout_ms is None else timeout_ms)
+        in_flight: dict[int, int] = {}
+        """Correlation ids of the requests that may still get a response, by broker."""
 
         def ask_next(now_ms: int) -> None:
             broker = left.pop(0)
@@ -164,23 +164,23 @@ class Exchange(PendingRequests):
                 if left and broker == asked[-1]:
                     ask_next(now_ms)
 
-            def answered(answer: Any, now_ms: int) -> None:
-                if unanswered.pop(broker, None) is None:
-                    return  # Another broker has answered.
-                if answer is not None:
-                    for correlation in unanswered.values():
+            def on_response(result: Any, now_ms: int) -> None:
+                if in_flight.pop(broker, None) is None:
+                    return  # Another broker has responded.
+                if result is not None:
+                    for correlation in in_flight.values():
                         self._pending.pop(correlation, None)
-                    unanswered.clear()
+                    in_flight.clear()
                     if broker != asked[0]:
                         self.prefer(broker)
-                elif unanswered:
+                elif in_flight:
                     if left and now_ms < until_ms:
                         ask_next(now_ms)
                     return
-                done(answer, now_ms)
+                done(result, now_ms)
 
-            unanswered[broker] = self.ask(
-                broker, request, version, response, answered, now_ms=now_ms,
+            in_flight[broker] = self.ask(
+                broker, request, version, response, on_response, now_ms=now_ms,
                 timeout_ms=until_ms - now_ms, on_late=is_late if left else None,
             )  # fmt: skip
 
@@ -199,14 +199,14 @@ class Exchange(PendingRequests):
         wait_ms: int = 0,
     ) -> None:
         """Send a request to the leader of these partitions. `wait_ms`: how long the leader may wait
-        on purpose before it answers."""
+        on purpose before it responds."""
         self.ask(
             broker_id, request, version, api_of(request).response, done, now_ms=now_ms,
             timeout_ms=timeout_ms, on_late=self.refresh, late_ms=wait_ms, partitions=partitions,
         )  # fmt: skip
 
     def any_broker(self) -> int:
-        """The broker for requests that any broker can answer. It stays the same until it fails."""
+        """The broker for requests that any broker can handle. It stays the same until it fails."""
         return self.brokers[self._turn % len(self.brokers)]
 
     def all_brokers(self) -> list[int]:
@@ -217,21 +217,21 @@ class Exchange(PendingRequests):
     def learn_brokers(self, response: MetadataResponse) -> None:
         """Replace the known brokers by those in the response. `any_broker` stays the same."""
         if response.brokers:
-            answering = self.any_broker()
+            responsive = self.any_broker()
             self.brokers = [broker.node_id for broker in response.brokers]
-            self.prefer(answering)
+            self.prefer(responsive)
 
     def try_another(self) -> None:
-        """Have `any_broker` return the next broker, because this one did not answer."""
+        """Have `any_broker` return the next broker, because this one did not respond."""
         self._turn += 1
 
     def avoid(self, broker_id: int) -> None:
-        """Have `any_broker` return another one than this, which did not answer."""
+        """Have `any_broker` return another one than this, which did not respond."""
         if self.any_broker() == broker_of_connection(broker_id):
             self._turn += 1
 
     def prefer(self, broker_id: int) -> None:
-        """Have `any_broker` return this broker, because it answers."""
+        """Have `any_broker` return this broker, because it responds."""
         broker_id = broker_of_connection(broker_id)
         if broker_id in self.brokers:
             self._turn = self.brokers.index(broker_id)
@@ -253,7 +253,7 @@ class Exchange(PendingRequests):
     def is_missing(self, view: TopicView, now_ms: int) -> bool:
         """Whether this topic has not existed for `Timeouts.topic_ms`."""
         since_ms = view.missing_since_ms
-        return since_ms is not None and now_ms - since_ms >= self.patience.topic_ms
+        return since_ms is not None and now_ms - since_ms >= self.timeouts.topic_ms
 
     def newly_missing(self, topics: list[str], reported: set[str], now_ms: int) -> list[ApiError]:
         """An error for each of these topics that cannot be read and is not in `reported`. This adds
@@ -312,7 +312,7 @@ class Exchange(PendingRequests):
     def _next_to_describe(self) -> list[int]:
         """The brokers for the next Metadata request. After a failure, the first one is each broker
         in turn, also those that the client was created with."""
-        if not self._is_unanswered:
+        if not self._has_no_response:
             self._refresh_turn = self._turn % len(self.brokers)
             return self.all_brokers()
         known = list(dict.fromkeys((*self.brokers, *self._first_brokers)))
@@ -329,7 +329,7 @@ class Exchange(PendingRequests):
         """Request Metadata after a pause of at least `pause_ms`. The pause grows while Metadata
         remains incomplete."""
         since_ms = now_ms if self._incomplete_since_ms is None else self._incomplete_since_ms
-        self._refresh_by(now_ms + max(pause_ms, self.patience.pause_ms(now_ms - since_ms)))
+        self._refresh_by(now_ms + max(pause_ms, self.timeouts.pause_ms(now_ms - since_ms)))
 
     def _refresh_by(self, at_ms: int) -> None:
         if not self._refreshing and (self._refresh_at_ms is None or at_ms < self._refresh_at_ms):
@@ -348,13 +348,13 @@ class Exchange(PendingRequests):
     def _described(self, response: MetadataResponse | None, now_ms: int) -> None:
         self._refreshing = False
         if response is None:
-            self._is_unanswered = True
+            self._has_no_response = True
             self._incomplete_since_ms = now_ms - self.waits.note(CLUSTER, now_ms)
             self.try_another()
             self.refresh_soon(now_ms)
             return
         self.waits.end(CLUSTER)
-        self._is_unanswered = False
+        self._has_no_response = False
         self.descriptions += 1
         self.cluster_id = response.cluster_id or ""
         self.learn_brokers(response)
@@ -385,7 +385,7 @@ class Exchange(PendingRequests):
             for partition in topic.partitions:
                 view.described[partition.partition_index] = partition
                 known = view.leaders.setdefault(partition.partition_index, Leader())
-                # The answering broker may not know the latest leader yet; keep the newer one.
+                # This broker may not know the latest leader yet; keep the newer one.
                 if partition.leader_epoch >= known.leader_epoch:
                     known.broker_id = partition.leader_id
                     known.leader_epoch = partition.leader_epoch
@@ -403,15 +403,15 @@ class Exchange(PendingRequests):
         elif faults_ms:
             self.refresh_soon(now_ms)
         if self.topics:
-            self._refresh_by(now_ms + self.patience.metadata_ms)
+            self._refresh_by(now_ms + self.timeouts.metadata_ms)
         self.on_metadata(now_ms)
 
     def _give_up_old_leaders(self, now_ms: int) -> None:
-        """End the requests to leaders that have not answered, and have been replaced."""
+        """End the requests to leaders that have not responded, and have been replaced."""
         for correlation, pending in list(self._pending.items()):
             if (
                 pending.partitions
-                and now_ms - pending.asked_ms >= self.patience.another_ms
+                and now_ms - pending.asked_ms >= self.timeouts.another_ms
                 and broker_of_connection(pending.broker_id)
                 not in {self.leader(tp) for tp in pending.partitions}
                 and correlation in self._pending

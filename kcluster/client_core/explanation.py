@@ -77,7 +77,7 @@ class Explanation:
             return wait.why
         if wait.code:
             return WORDS.get(wait.code, "{} is not available: " + wait.code.name).format(subject)
-        return f"no broker can be reached: {self._exchange.why_unreachable() or 'none answers'}"
+        return f"no broker can be reached: {self._exchange.why_unreachable() or 'none responds'}"
 
     def _partition(self, tp: TopicPartition, wait: Wait, now_ms: int) -> str | None:
         exchange = self._exchange
@@ -108,8 +108,8 @@ class Explanation:
         if wait.code is ErrorCode.LEADER_NOT_AVAILABLE:
             return None  # A leader has been elected since.
         if wait.code:
-            return f"{tp}: broker {leader} answers {wait.code.name}"
-        return f"broker {leader}, the leader of {tp}, does not answer"
+            return f"{tp}: broker {leader} responds with {wait.code.name}"
+        return f"broker {leader}, the leader of {tp}, does not respond"
 
     def _silence(self, pending: Pending) -> str:
         request = pending.request
@@ -122,11 +122,11 @@ class Explanation:
         if isinstance(request, ProduceRequest) and not state:
             return (
                 f"{broker} has not acknowledged the records that were sent to it: the broker or one"
-                " of the in-sync replicas does not answer"
+                " of the in-sync replicas does not respond"
             )
         if name in BY_CONTROLLER:
-            return f"{broker} has not answered {name}{state or ': it waits for the controller'}"
-        return f"{broker} has not answered {name}{state}"
+            return f"{broker} has not responded to {name}{state or ': it waits for the controller'}"
+        return f"{broker} has not responded to {name}{state}"
 
     # --- requests for the explanation alone
 
@@ -134,7 +134,7 @@ class Explanation:
         if topic not in self._min_isr:
             self._min_isr[topic] = None
 
-            def answered(response: DescribeConfigsResponse | None, now_ms: int) -> None:
+            def on_response(response: DescribeConfigsResponse | None, now_ms: int) -> None:
                 configs = [] if response is None else response.results[0].configs
                 values = [each.value for each in configs if each.name == MIN_ISR]
                 self._min_isr[topic] = int(values[0]) if values and values[0] else 0
@@ -147,7 +147,7 @@ class Explanation:
                 DescribeConfigsRequest(resources=[resource]),
                 DESCRIBE_CONFIGS_VERSION,
                 DescribeConfigsResponse,
-                answered,
+                on_response,
                 now_ms=now_ms,
                 timeout_ms=TOLD_AFTER_MS,
             )
@@ -155,7 +155,7 @@ class Explanation:
 
 
 def _wanted_ms(pending: Pending) -> int:
-    """How long the broker may wait on purpose before it answers: Fetch and ShareFetch say so."""
+    """How long the broker may wait on purpose before it responds: Fetch and ShareFetch say so."""
     return getattr(pending.request, "max_wait_ms", 0)
 
 

@@ -1,7 +1,7 @@
 """The client's side of the SASL mechanisms: which tokens it sends, and how it checks those of the
 server.
 
-    tokens(credentials, nonce) -> generator: yields a token, is sent the server's answer, and
+    tokens(credentials, nonce) -> generator: yields a token, is sent the server's response, and
                                   returns when the client has nothing left to say
 
 Sources: RFC 5802 and RFC 7677 (SCRAM), RFC 4616 (PLAIN), RFC 7628 (OAUTHBEARER), KIP-84.
@@ -101,11 +101,11 @@ def _scram(credentials: Credentials, nonce: str) -> Tokens:
     client_key = hmac.digest(salted, b"Client Key", digest)
     signature = hmac.digest(hashlib.new(digest, client_key).digest(), signed, digest)
     proof = bytes(one ^ other for one, other in zip(client_key, signature, strict=True))
-    answer = _fields((yield f"{final},p={base64.b64encode(proof).decode()}".encode()))
-    if "e" in answer:
-        raise Refused(f"the broker refuses the password: {answer['e']}")
+    server_final = _fields((yield f"{final},p={base64.b64encode(proof).decode()}".encode()))
+    if "e" in server_final:
+        raise Refused(f"the broker refuses the password: {server_final['e']}")
     expected = hmac.digest(hmac.digest(salted, b"Server Key", digest), signed, digest)
-    if not hmac.compare_digest(_unpacked(answer.get("v", "")), expected):
+    if not hmac.compare_digest(_unpacked(server_final.get("v", "")), expected):
         raise Refused("the broker cannot prove that it knows this user: it may not be the real one")
 
 

@@ -177,7 +177,7 @@ class Member(ABC):
 
     def leave(self, now_ms: int) -> None:
         """Give up all partitions and leave the group. The state is OUT when the coordinator has
-        answered, or when `leave_ms` have passed since this call."""
+        responded, or when `leave_ms` have passed since this call."""
         if self._leaves or self.state is State.OUT:
             return
         self._leaves = True
@@ -277,7 +277,7 @@ class Member(ABC):
         self._is_asking = True
         began, asked_ms = self._round, now_ms
         if timeout_ms is None:
-            timeout_ms = min(self.settings.session_ms // 3, self.exchange.patience.request_ms)
+            timeout_ms = min(self.settings.session_ms // 3, self.exchange.timeouts.request_ms)
 
         def on_response(response: Any, now_ms: int) -> None:
             if self._round == began:

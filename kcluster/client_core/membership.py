@@ -148,7 +148,7 @@ class Membership(Member):
             if self.coordination.broker not in (None, self._asked):
                 self._enter(State.JOINING, now_ms)  # Another broker has become the coordinator.
             elif now_ms >= self._check_at_ms:
-                self._check_at_ms = now_ms + self.exchange.patience.request_ms
+                self._check_at_ms = now_ms + self.exchange.timeouts.request_ms
                 self.coordination.check(now_ms)
         if self._is_asking or self._at_ms is None or now_ms < self._at_ms:
             return
@@ -161,7 +161,7 @@ class Membership(Member):
         if self.state is State.JOINING:
             self._send_join(now_ms)
         elif self.state is State.LEAVING:
-            self._at_ms = now_ms + self.exchange.patience.backoff_ms
+            self._at_ms = now_ms + self.exchange.timeouts.backoff_ms
             self._send_leave("the consumer is being closed", now_ms)
         elif self.state is State.STABLE and (
             self.topics != self._joined_with or (self.is_leader and self._leader.has_news(now_ms))
@@ -172,8 +172,8 @@ class Membership(Member):
 
     @property
     def _waits_for_others(self) -> bool:
-        """Whether a request is in flight that is answered only when other members have sent theirs,
-        which may take as long as `rebalance_ms`."""
+        """Whether a request is in flight whose response comes only when other members have sent
+        theirs, which may take as long as `rebalance_ms`."""
         return self._is_asking and self.state in (State.JOINING, State.SYNCING)
 
     def _absence_ms(self) -> int:
@@ -185,7 +185,7 @@ class Membership(Member):
     ) -> None:
         """Send JoinGroup or SyncGroup, whose response waits for the other members."""
         self._asked = self.coordination.broker
-        self._check_at_ms = now_ms + self.exchange.patience.request_ms
+        self._check_at_ms = now_ms + self.exchange.timeouts.request_ms
         self._ask(request, version, done, now_ms, self.settings.rebalance_ms + SLACK_MS)
 
     # --- state changes
@@ -207,7 +207,7 @@ class Membership(Member):
 
     def _refused(self, code: ErrorCode, now_ms: int) -> None:
         """Handle an error that any request of a member can get."""
-        backoff_ms = self.exchange.patience.backoff_ms
+        backoff_ms = self.exchange.timeouts.backoff_ms
         if code is ErrorCode.REBALANCE_IN_PROGRESS:
             if self.state is State.STABLE:
                 self._rejoin(now_ms)
@@ -263,7 +263,7 @@ class Membership(Member):
 
     def _on_join_response(self, response: JoinGroupResponse | None, now_ms: int) -> None:
         if response is None:
-            self._enter(State.JOINING, now_ms + self.exchange.patience.backoff_ms)
+            self._enter(State.JOINING, now_ms + self.exchange.timeouts.backoff_ms)
             return
         code = ErrorCode(response.error_code)
         if code is ErrorCode.MEMBER_ID_REQUIRED:
@@ -304,7 +304,7 @@ class Membership(Member):
 
     def _on_sync_response(self, response: SyncGroupResponse | None, now_ms: int) -> None:
         if response is None:
-            self._enter(State.JOINING, now_ms + self.exchange.patience.backoff_ms)
+            self._enter(State.JOINING, now_ms + self.exchange.timeouts.backoff_ms)
             return
         if response.error_code:
             self._refused(ErrorCode(response.error_code), now_ms)
@@ -319,7 +319,7 @@ class Membership(Member):
         if {tp.topic for tp in assigned}.difference(self._joined_with):
             # A static member that comes back with other topics first gets its old partitions. This
             # JoinGroup names another generation than the last one, so a rebalance follows.
-            self._enter(State.JOINING, now_ms + self.exchange.patience.backoff_ms)
+            self._enter(State.JOINING, now_ms + self.exchange.timeouts.backoff_ms)
             return
         if self.is_leader:
             self._leader.was_assigned(assigned)

@@ -1,7 +1,7 @@
 """Finds the lowest version of an API that can carry what a request asks.
 
 The encoder leaves out a field that a version lacks, and an old broker takes a special timestamp for
-an ordinary one. Either way the broker would answer another request than the one that was meant. So
+an ordinary one. Either way the broker would handle another request than the one that was meant. So
 a request needs the version that has introduced each of its fields with a value other than the
 default, unless DISPENSABLE has the field. Kafka's Java client raises UnsupportedVersionException in
 the same cases.

@@ -68,7 +68,7 @@ class Negotiation:
         self._pending[broker] = _Pending(API_VERSIONS_VERSION, [request])
         return [_api_versions(broker, API_VERSIONS_VERSION)]
 
-    def answered(self, broker: int, body: memoryview) -> list[Outgoing]:
+    def on_response(self, broker: int, body: memoryview) -> list[Outgoing]:
         """Process the body of an ApiVersions response.
 
         Returns the requests that waited for it. If the broker does not support the version of the

@@ -1,7 +1,7 @@
 """The committed offsets of a group member: reads them when partitions are assigned, and commits new
 ones.
 
-    read     sends OffsetFetch until the coordinator has answered for all new partitions
+    read     sends OffsetFetch until the coordinator has responded for all new partitions
     done     notes the next offset to read, after all records below it were processed
     commit   sends OffsetCommit with all offsets that are not committed yet. After an error or a
              lost response it sends the newest offsets, never the earlier ones again
@@ -180,7 +180,7 @@ class GroupOffsets:
         now_ms: int,
     ) -> None:
         self._is_reading = False
-        self._read_at_ms = now_ms + self._exchange.patience.backoff_ms
+        self._read_at_ms = now_ms + self._exchange.timeouts.backoff_ms
         if response is None:
             return
         code, found = fetched(response)
@@ -221,13 +221,13 @@ class GroupOffsets:
                         self.rewind(tp)  # The topic was deleted.
                     else:
                         # The topic is new, and the coordinator does not know it yet (seed 1601909).
-                        self._commit_at_ms = now_ms + self._exchange.patience.backoff_ms
+                        self._commit_at_ms = now_ms + self._exchange.timeouts.backoff_ms
                 elif code:
                     refusals.append(code)
                 elif tp in self._done:
                     self.note_committed(tp, wanted[tp])
         for code in sorted(set(refusals)):
-            self._commit_at_ms = now_ms + self._exchange.patience.backoff_ms
+            self._commit_at_ms = now_ms + self._exchange.timeouts.backoff_ms
             if code in NOT_YET:
                 self._coordination.refused(code, now_ms)
             elif member == (self._membership.member_id, self._membership.generation):
@@ -263,11 +263,11 @@ def fetched(
     list[tuple[TopicPartition, of.OffsetFetchResponsePartition | of.OffsetFetchResponsePartitions]],
 ]:
     """The error code and the partitions in an OffsetFetch response of any version."""
-    answer: of.OffsetFetchResponse | of.OffsetFetchResponseGroup = response
+    result: of.OffsetFetchResponse | of.OffsetFetchResponseGroup = response
     if response.groups:
-        [answer] = response.groups
-    return ErrorCode(answer.error_code), [
+        [result] = response.groups
+    return ErrorCode(result.error_code), [
         (TopicPartition(topic.name, partition.partition_index), partition)
-        for topic in answer.topics
+        for topic in result.topics
         for partition in topic.partitions
     ]

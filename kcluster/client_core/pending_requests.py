@@ -29,7 +29,7 @@ SECOND_CONNECTIONS: Final = 1 << 30
 
 def second_connection(broker_id: int) -> int:
     """The id of the second connection to a broker. It carries requests that must not wait behind a
-    Fetch, such as heartbeats, since a broker answers the requests of a connection in order."""
+    Fetch, such as heartbeats, since a broker responds to the requests of a connection in order."""
     # Bootstrap addresses have negative ids, and no second connection.
     return broker_id + SECOND_CONNECTIONS if broker_id >= 0 else broker_id
 
@@ -48,7 +48,7 @@ class Timeouts:
     backoff_ms: int = 20
     """The shortest pause before a refused request is repeated."""
     another_ms: int = 500
-    """When a request that any broker can answer has no response after this time, another broker is
+    """When a request that any broker can handle has no response after this time, another broker is
     asked, too."""
     topic_ms: int = 10_000
     """A topic that does not exist for this long is reported as missing."""
@@ -104,7 +104,7 @@ class Pending:
 
 class PendingRequests:
     def __init__(self, patience: Timeouts | None = None) -> None:
-        self.patience = patience or Timeouts()
+        self.timeouts = patience or Timeouts()
         self.outgoing: list[Outgoing] = []
         """Requests that are not sent yet. The driver removes and sends them."""
         self._pending: dict[int, Pending] = {}
@@ -115,11 +115,16 @@ class PendingRequests:
         self._silent: set[int] = set()
         self.lost_because: dict[int, str] = {}
         """Why the connection to a broker was lost or could not be opened, by broker id. The entry
-        is removed when the broker answers again."""
+        is removed when the broker responds again."""
         self.waits = Waits()
         self.state_of: Callable[[int], str] = lambda broker_id: ""
-        """The state that keeps a broker from answering, in one word such as "paused"; "" if none is
-        known."""
+        """The state that keeps a broker from responding, in one word such as "paused"; "" if none
+        is known."""
+
+    @property
+    def patience(self) -> Timeouts:
+        """The released name of `timeouts`."""
+        return self.timeouts
 
     def ask(
         self,
@@ -151,10 +156,10 @@ class PendingRequests:
             )  # fmt: skip
             return 0
         correlation = self._correlation()
-        deadline_ms = now_ms + (self.patience.request_ms if timeout_ms is None else timeout_ms)
+        deadline_ms = now_ms + (self.timeouts.request_ms if timeout_ms is None else timeout_ms)
         due_ms = deadline_ms
         if on_late is not None:
-            due_ms = min(now_ms + late_ms + self.patience.another_ms, deadline_ms)
+            due_ms = min(now_ms + late_ms + self.timeouts.another_ms, deadline_ms)
         self._pending[correlation] = Pending(
             broker_id, request, now_ms, due_ms, deadline_ms, done, on_late, partitions
         )
@@ -162,7 +167,7 @@ class PendingRequests:
         return correlation
 
     def send_without_response(self, broker_id: int, request: Message, version: int) -> None:
-        """Send a request that the broker does not answer: a Produce with acks=0."""
+        """Send a request that gets no response: a Produce with acks=0."""
         self.outgoing.append(Outgoing(broker_id, self._correlation(), request, version, None))
 
     def arrived(self, correlation: int, response: Message | None, now_ms: int) -> None:
@@ -173,7 +178,7 @@ class PendingRequests:
                 self.lost_because.pop(broker_of_connection(pending.broker_id), None)
             throttle_ms = getattr(response, "throttle_time_ms", 0)
             if throttle_ms > 0:
-                until_ms = now_ms + min(throttle_ms, self.patience.request_ms)
+                until_ms = now_ms + min(throttle_ms, self.timeouts.request_ms)
                 before_ms = self._throttled.get(pending.broker_id, 0)
                 self._throttled[pending.broker_id] = max(until_ms, before_ms)
             pending.done(response, now_ms)
@@ -214,7 +219,7 @@ class PendingRequests:
             if pending is None:
                 continue
             if pending.on_late is not None and now_ms < pending.deadline_ms:
-                pending.due_ms = min(now_ms + self.patience.another_ms, pending.deadline_ms)
+                pending.due_ms = min(now_ms + self.timeouts.another_ms, pending.deadline_ms)
                 pending.on_late(now_ms)
                 continue
             del self._pending[correlation]

@@ -217,7 +217,7 @@ class ProducerCore:
         """Metadata has arrived."""
         for topic, known in self._topics.items():
             view = known.view
-            is_unused = view.error or now_ms - known.used_ms >= self.exchange.patience.metadata_ms
+            is_unused = view.error or now_ms - known.used_ms >= self.exchange.timeouts.metadata_ms
             if is_unused and topic in self.exchange.topics and not known.has_records:
                 # Do as if it were new when it is used again (`metadata.max.idle.ms`).
                 self.exchange.forget(topic)
@@ -374,7 +374,7 @@ class ProducerCore:
             self.exchange.refresh_soon(now_ms, pause_ms)
             return None
         if not self._may_write(state, now_ms):
-            state.waits_until_ms = now_ms + self.exchange.patience.backoff_ms
+            state.waits_until_ms = now_ms + self.exchange.timeouts.backoff_ms
             return None
         if batch.payload is None:
             size = state.seal(
@@ -395,7 +395,7 @@ class ProducerCore:
         topic, partition = state.tp
         leaders = self._topics[topic].view.leaders
         waited_ms = now_ms - (batch.deadline_ms - self.settings.delivery_timeout_ms)
-        if partition in leaders or waited_ms < self.exchange.patience.topic_ms:
+        if partition in leaders or waited_ms < self.exchange.timeouts.topic_ms:
             return False
         message = f"topic {topic} has partitions 0 to {len(leaders) - 1}"
         self._give_up(state, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message)
@@ -435,7 +435,7 @@ class ProducerCore:
             PRODUCE_VERSION if self.transactions is None else self.transactions.produce_version,
             lambda response, now_ms: self._on_response(leader, states, response, now_ms),
             now_ms=now_ms,
-            # Longer than the broker's own timeout, so that the broker's answer arrives in time.
+            # Longer than the broker's own timeout, so that the broker's response arrives in time.
             timeout_ms=self.settings.request_ms + 1000,
         )
 
@@ -455,38 +455,38 @@ class ProducerCore:
                 self._pause(state, now_ms)
             self.pump(now_ms)
             return
-        answers = {
-            (topic.name, answer.index): answer
+        parts = {
+            (topic.name, part.index): part
             for topic in response.responses
-            for answer in topic.partition_responses
+            for part in topic.partition_responses
         }
         for state in states:
-            answer = answers.get(state.tp)
-            if answer is None:
+            part = parts.get(state.tp)
+            if part is None:
                 raise RemoteProtocolError(f"the response to Produce lacks {state.tp}")
-            code = ErrorCode(answer.error_code)
+            code = ErrorCode(part.error_code)
             if code == ErrorCode.NONE:
-                self._delivered(state, answer.base_offset)
+                self._delivered(state, part.base_offset)
             elif code == ErrorCode.DUPLICATE_SEQUENCE_NUMBER:
                 self._delivered(state, -1)
             elif code in ASK_AGAIN:
-                self._delay_retry(state, answer, code, now_ms)
+                self._delay_retry(state, part, code, now_ms)
             elif code == ErrorCode.MESSAGE_TOO_LARGE and state.batches[0].count > 1:
                 self._split(state, now_ms)
             elif code in LOST_TRACK and self.transactions is None and not state.batches[0].is_part:
                 self._begin_anew(state, code, now_ms)
             else:
-                message = answer.error_message or code.name
+                message = part.error_message or code.name
                 if self.transactions is not None:
                     self.transactions.refused(ProduceRequest, code, message, now_ms)
                 self._give_up(state, code, message)
         self.pump(now_ms)
 
     def _delay_retry(
-        self, state: PartitionState, answer: PartitionProduceResponse, code: ErrorCode, now_ms: int
+        self, state: PartitionState, part: PartitionProduceResponse, code: ErrorCode, now_ms: int
     ) -> None:
         """Send the batch again: at once if the response names a new leader, else after a pause."""
-        leader = answer.current_leader
+        leader = part.current_leader
         if code in NOT_THE_LEADER and self.exchange.learn_leader(
             state.tp, leader.leader_id, leader.leader_epoch
         ):
@@ -503,7 +503,7 @@ class ProducerCore:
         """Send the oldest batch after a pause, or when Metadata names a new leader. Returns the
         pause in ms."""
         exchange = self.exchange
-        pause_ms = exchange.patience.pause_ms(exchange.waits.note(state.tp, now_ms, code))
+        pause_ms = exchange.timeouts.pause_ms(exchange.waits.note(state.tp, now_ms, code))
         state.waits_until_ms = now_ms + pause_ms
         known = self._topics[state.tp.topic].view.leaders.get(state.tp.partition)
         state.waits_since_epoch = known.leader_epoch if known is not None else -1

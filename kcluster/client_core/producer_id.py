@@ -74,7 +74,7 @@ class IdempotentId:
         if response is None or code:
             waited_ms = self._exchange.waits.note("a producer id", now_ms, code)
             self._exchange.try_another()
-            self._ask_at_ms = now_ms + self._exchange.patience.pause_ms(waited_ms)
+            self._ask_at_ms = now_ms + self._exchange.timeouts.pause_ms(waited_ms)
             self._exchange.later(self._ask_at_ms, self._pump)
             return
         self._exchange.waits.end("a producer id")

@@ -99,7 +99,7 @@ class ProducerTransactions:
         self._missing: set[TopicPartition] = set()
         """Partitions that have to be added, or whose addition has not been confirmed."""
         self._may_be_added = False
-        """A request that adds partitions or a group was sent and has no final answer."""
+        """A request that adds partitions or a group was sent and has no final response."""
         self._groups: set[str] = set()
         """The groups that the coordinator has added to the open transaction."""
         self._offsets = TransactionOffsets(exchange, self._id, pump, self.refused)
@@ -340,19 +340,19 @@ class ProducerTransactions:
         """Send a request to the coordinator, and call `done(response)` if it succeeds."""
         self._is_asking = True
 
-        def answered(answer: Any, now_ms: int) -> None:
+        def on_response(response: Any, now_ms: int) -> None:
             self._is_asking = False
-            if answer is not None:
-                code = ErrorCode(error_of(answer))
+            if response is not None:
+                code = ErrorCode(error_of(response))
                 if code:
                     self._refused(type(request), code, now_ms)
                 else:
                     self._pause_ms = 0
                     self._exchange.waits.end(self._coordination.name)
-                    done(answer)
+                    done(response)
             self._pump(now_ms)
 
-        self._coordination.ask(request, version, answered, now_ms=now_ms)
+        self._coordination.ask(request, version, on_response, now_ms=now_ms)
 
     # --- errors
 
@@ -392,7 +392,7 @@ class ProducerTransactions:
         """Send the refused request again after a pause."""
         waited_ms = self._exchange.waits.note(self._coordination.name, now_ms, code)
         self._coordination.refused(code, now_ms)
-        pause_ms = self._exchange.patience.pause_ms(waited_ms)
+        pause_ms = self._exchange.timeouts.pause_ms(waited_ms)
         if code is ErrorCode.CONCURRENT_TRANSACTIONS:
             # The previous transaction usually gets its last marker within a few milliseconds.
             self._pause_ms = min(2 * self._pause_ms or 1, pause_ms)
@@ -426,8 +426,8 @@ class ProducerTransactions:
                 "another producer has begun to use this id, or an abort command, the restore of a"
                 " snapshot or a moved clock of the cluster has fenced this one"
             )
-        # The answer to the first EndTxn is clear. A later one may only repeat an earlier one, whose
-        # answer was lost.
+        # The response to the first EndTxn is clear. A later one may only repeat an earlier one,
+        # whose response was lost.
         is_unclear = self._commits_sent > (code is not ErrorCode.REQUEST_TIMED_OUT)
         self.is_commit_unknown = is_unclear
         self.problem = kind(

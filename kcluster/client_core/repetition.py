@@ -109,7 +109,7 @@ class Repetition:
             self._why = "the cluster has no controller at the moment"
         else:
             code = ErrorCode(min(self.errors))
-            self._why = f"the cluster answers {api_of(self.request).name} with {code.name}"
+            self._why = f"the cluster responds to {api_of(self.request).name} with {code.name}"
         return Pause(pause_ms, self._why, is_for_quota)
 
 

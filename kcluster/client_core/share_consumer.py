@@ -31,7 +31,7 @@ from kcluster.client_core.member import MembershipSettings, State
 from kcluster.client_core.share_membership import ShareMembership
 from kcluster.client_core.share_records import END, Acknowledged, AcquiredBatches, AcquiredRecord
 from kcluster.client_core.share_session import (
-    Answers,
+    ResponseParts,
     SharePartition,
     ShareSession,
 )
@@ -66,7 +66,7 @@ class ShareSettings:
     """The member acquires at most `max_records` at a time (`share.acquire.mode=record_limit`,
     KIP-1206). A broker before Kafka 4.2 still locks whole batches."""
     max_wait_ms: int = 500
-    """How long a broker waits for records before it answers (`fetch.max.wait.ms`)."""
+    """How long a broker waits for records before it responds (`fetch.max.wait.ms`)."""
     buffer_bytes: int = 32 << 20
     """The most memory for fetched records. A larger batch is still read."""
     max_poll_ms: int = 300_000
@@ -99,7 +99,7 @@ class _Locked:
     """The held offsets whose renewal was not sent yet."""
     renewed: dict[int, bool | None] = field(default_factory=dict)
     """The held offsets that were renewed since they were last returned, and whether the broker has
-    confirmed that; None until it answers."""
+    confirmed that; None until it responds."""
 
 
 class ShareConsumerCore:
@@ -296,7 +296,7 @@ class ShareConsumerCore:
 
     def unsupported(self, outgoing: Outgoing, _: ApiError) -> None:
         """The broker lacks the API of this request. That counts as the error UNSUPPORTED_VERSION,
-        with which a broker answers whose share groups are turned off."""
+        that a broker returns when its share groups are turned off."""
         response = refusal(outgoing.request.KEY, outgoing.request, ErrorCode.UNSUPPORTED_VERSION)
         self.exchange.later(0, partial(self.exchange.arrived, outgoing.correlation, response))
 
@@ -407,13 +407,13 @@ class ShareConsumerCore:
             for offset in sorted(offsets):
                 session.add(locked.partition, offset, offset, AcknowledgeType.RENEW)
 
-        def done(response: Any, answers: Answers, now_ms: int) -> None:
+        def done(response: Any, parts: ResponseParts, now_ms: int) -> None:
             for locked, offsets in asked:
-                data = None if session.is_over else answers.get(locked.partition)
+                data = None if session.is_over else parts.get(locked.partition)
                 for offset in (offsets - locked.to_renew) & locked.renewed.keys():
                     locked.renewed[offset] = data is not None and not data.error_code
-            self._note_no_renewal(session, [response, *answers.values()] if response else [])
-            self._acknowledged(response, answers, now_ms)
+            self._note_no_renewal(session, [response, *parts.values()] if response else [])
+            self._acknowledged(response, parts, now_ms)
 
         if session.waiting:
             session.acknowledge(done, now_ms, renews=True)
@@ -421,12 +421,12 @@ class ShareConsumerCore:
             for locked, _ in asked:
                 locked.renewed = dict.fromkeys(locked.renewed, False)
 
-    def _note_no_renewal(self, session: ShareSession, answers: list[Any]) -> None:
+    def _note_no_renewal(self, session: ShareSession, parts: list[Any]) -> None:
         """Report it if the broker renews no locks at all. In version 1 the type is invalid. If the
         group's setting forbids it, only the message differs from that of a lock that has ended."""
-        for answer in answers:
-            code = ErrorCode(answer.error_code)
-            if code is ErrorCode.INVALID_REQUEST or "renew" in (answer.error_message or "").lower():
+        for part in parts:
+            code = ErrorCode(part.error_code)
+            if code is ErrorCode.INVALID_REQUEST or "renew" in (part.error_message or "").lower():
                 why = (
                     f"broker {session.broker_id} does not renew locks: that needs Kafka 4.2 or"
                     " later, and a group with share.renew.acknowledge.enable=true"
@@ -434,11 +434,11 @@ class ShareConsumerCore:
                 self.problems.append(ApiError(code, why))
                 return
 
-    def _acknowledged(self, response: Any, answers: Answers, now_ms: int) -> None:
+    def _acknowledged(self, response: Any, parts: ResponseParts, now_ms: int) -> None:
         if response is not None and response.acquisition_lock_timeout_ms > 0:
             self.lock_ms = response.acquisition_lock_timeout_ms
         # The locks of a former leader have ended, so its buffered records must not be returned.
-        for partition, data in answers.items():
+        for partition, data in parts.items():
             if data.error_code in NOT_THE_LEADER and not self._learns_leader(partition.tp, data):
                 self.exchange.refresh(now_ms)
         self.pump(now_ms)
@@ -464,7 +464,7 @@ class ShareConsumerCore:
         wait_ms = settings.max_wait_ms
         if settings.is_strict:
             # A leader that hangs holds up the others only for `another_ms`.
-            late_ms = now_ms - TURN_MS - self.exchange.patience.another_ms
+            late_ms = now_ms - TURN_MS - self.exchange.timeouts.another_ms
             if any(self._fetched_ms[broker_id] > late_ms for broker_id in self._fetching):
                 return
             if len(leaders) > 1:
@@ -522,7 +522,7 @@ class ShareConsumerCore:
     ) -> None:
         """Fetch a partition again after a pause. An error that may last is reported once."""
         exchange = self.exchange
-        until_ms = now_ms + exchange.patience.pause_ms(exchange.waits.note(tp, now_ms, code))
+        until_ms = now_ms + exchange.timeouts.pause_ms(exchange.waits.note(tp, now_ms, code))
         if until_ms != self._wakes_at_ms:
             self._wakes_at_ms = until_ms
             exchange.later(until_ms, self.pump)  # The owner polls again after this deadline.
@@ -537,7 +537,7 @@ class ShareConsumerCore:
         session: ShareSession,
         partitions: list[SharePartition],
         response: Any,
-        answers: Answers,
+        parts: ResponseParts,
         now_ms: int,
     ) -> None:
         self._fetching.discard(session.broker_id)
@@ -545,7 +545,7 @@ class ShareConsumerCore:
         if response is not None and response.acquisition_lock_timeout_ms > 0:
             self.lock_ms = response.acquisition_lock_timeout_ms
         for partition in partitions:
-            tp, data = partition.tp, answers.get(partition)
+            tp, data = partition.tp, parts.get(partition)
             if response is None:
                 self._delay_fetch(tp, ErrorCode.NONE, None, now_ms)
             elif response.error_code:

@@ -40,7 +40,7 @@ WITHOUT_EFFECT: Final = (
     | DENIALS
     | {ErrorCode.INVALID_RECORD_STATE, ErrorCode.INVALID_REQUEST, ErrorCode.UNSUPPORTED_VERSION}
 )
-"""A broker answers with these errors before it changes anything. With any other, such as
+"""A broker responds with these errors before it changes anything. With any other, such as
 NOT_LEADER_OR_FOLLOWER, it may have stored the acknowledgement before it failed."""
 
 
@@ -54,7 +54,7 @@ class SharePartition(NamedTuple):
 Ranges = dict[SharePartition, list[tuple[int, int, AcknowledgeType]]]
 """Acknowledgements: (first offset, last offset, type)."""
 
-Answers = Mapping[SharePartition, Any]
+ResponseParts = Mapping[SharePartition, Any]
 """The `PartitionData` of a response."""
 
 
@@ -104,7 +104,7 @@ class ShareSession:
         self,
         request: sf.ShareFetchRequest,
         partitions: list[SharePartition],
-        done: Callable[[Any, Answers, int], None],
+        done: Callable[[Any, ResponseParts, int], None],
         now_ms: int,
     ) -> None:
         """Send this request for these partitions, which must include those in `waiting`. The
@@ -125,7 +125,7 @@ class ShareSession:
 
     def acknowledge(
         self,
-        done: Callable[[Any, Answers, int], None],
+        done: Callable[[Any, ResponseParts, int], None],
         now_ms: int,
         *,
         renews: bool = False,
@@ -157,7 +157,7 @@ class ShareSession:
         self,
         request: sf.ShareFetchRequest | sa.ShareAcknowledgeRequest,
         partitions: list[SharePartition],
-        done: Callable[[Any, Answers, int], None],
+        done: Callable[[Any, ResponseParts, int], None],
         now_ms: int,
         wait_ms: int = 0,
     ) -> None:
@@ -166,26 +166,26 @@ class ShareSession:
         request.group_id, request.member_id = self._group, self._member_id
         request.share_session_epoch = self.epoch
 
-        def answered(response: Any, now_ms: int) -> None:
+        def on_response(response: Any, now_ms: int) -> None:
             self.is_asking = False
             asked = {(one.topic_id, one.tp.partition): one for one in partitions}
-            answers = {
+            parts = {
                 asked[key]: data
                 for topic in (response.responses if response is not None else ())
                 for data in topic.partitions
                 if (key := (topic.topic_id, data.partition_index)) in asked
             }
-            self._settle(response, answers)
+            self._settle(response, parts)
             if response is None:
                 self._exchange.avoid(self.broker_id)
             if response is None or response.error_code or self.epoch == CLOSES:
                 self.end()
             self.epoch = self.epoch % EPOCH_MAX + 1
-            done(response, answers, now_ms)
+            done(response, parts, now_ms)
 
         self._exchange.ask_leader(
-            self.broker_id, [one.tp for one in partitions], request, VERSION, answered,
-            now_ms=now_ms, timeout_ms=wait_ms + self._exchange.patience.request_ms, wait_ms=wait_ms,
+            self.broker_id, [one.tp for one in partitions], request, VERSION, on_response,
+            now_ms=now_ms, timeout_ms=wait_ms + self._exchange.timeouts.request_ms, wait_ms=wait_ms,
         )  # fmt: skip
 
     def give_up(self) -> None:
@@ -193,15 +193,18 @@ class ShareSession:
         self._settle(None, {})
         self.end()
 
-    def _settle(self, response: Any, answers: Answers) -> None:
+    def _settle(self, response: Any, parts: ResponseParts) -> None:
         """Report the results of the acknowledgements in `sent`."""
         sent, self.sent = self.sent, {}
         for partition, ranges in sent.items():
-            data = answers.get(partition)
+            data = parts.get(partition)
             if response is not None and response.error_code:
                 code, why = response.error_code, response.error_message
             elif data is None:
-                code, why = ErrorCode.NETWORK_EXCEPTION, f"broker {self.broker_id} has not answered"
+                code, why = (
+                    ErrorCode.NETWORK_EXCEPTION,
+                    f"broker {self.broker_id} has not responded",
+                )
             elif isinstance(data, sf.PartitionData):
                 code, why = data.acknowledge_error_code, data.acknowledge_error_message
             else:

@@ -62,7 +62,7 @@ class SharedRequests(AdminCore):
         self.now_ms = 0
         self.produce_bytes_max = PRODUCE_BYTES
         """The limit for the batches of one Produce, unless a single batch is larger."""
-        self._answered_bytes = 0
+        self._accepted_bytes = 0
         """The size of the largest Produce that has got a response."""
         self._ids: dict[str, TopicId] = {}
         """The id that each topic had when it was first used."""
@@ -114,14 +114,14 @@ class SharedRequests(AdminCore):
         """Why a request has waited for more than `longer_ms`; empty if none has."""
         since_ms = self.now_ms - longer_ms
         reasons = [each.why for each in self._waiting if each.asked_ms < since_ms]
-        reasons += ["no broker answers" for _, asked_ms in self._refreshes if asked_ms < since_ms]
+        reasons += ["no broker responds" for _, asked_ms in self._refreshes if asked_ms < since_ms]
         reasons += [
-            f"it answers {error_name(code)} for {tp}"
+            f"it responds with {error_name(code)} for {tp}"
             for tp, (first_ms, last_ms, code) in self._unwritten.items()
             if first_ms < since_ms < last_ms
         ]
         reasons += [
-            f"{self.exchange.name_of(each.broker_id)} does not answer"
+            f"{self.exchange.name_of(each.broker_id)} does not respond"
             for each in self.exchange.pending()
             if each.asked_ms < since_ms
         ]
@@ -138,7 +138,7 @@ class SharedRequests(AdminCore):
         self.now_ms = now_ms
         super().tick(now_ms)
         if self._refreshes and self.gives_up and now_ms - self._refreshes[0][1] > GIVE_UP_MS:
-            self._refreshes.pop(0)[0].end(error=self._given_up("no broker answers"))
+            self._refreshes.pop(0)[0].end(error=self._given_up("no broker responds"))
         if self.exchange.has_silent:
             return  # The driver closes these connections next, and new requests would be lost.
         lanes: dict[tuple[int, PartitionApi], list[_Entry]] = {}
@@ -180,13 +180,13 @@ class SharedRequests(AdminCore):
     def _given_up(self, why: str) -> Stopped:
         why = self.exchange.why_unreachable() or why
         return Stopped(
-            f"{self.name} has not answered for {GIVE_UP_MS // 1000} s: {why}", self._hint
+            f"{self.name} has not responded for {GIVE_UP_MS // 1000} s: {why}", self._hint
         )
 
     def _refusal(self, api: PartitionApi, code: int) -> Stopped:
         if code in DENIALS:
             return Stopped(f"{self.name} does not let this user {api.action}")
-        return Stopped(f"{self.name} answers {error_name(code)} to a request to {api.action}")
+        return Stopped(f"{self.name} responds with {error_name(code)} to a request to {api.action}")
 
     def _broker(self, entry: _Entry) -> int:
         if entry.tp.topic not in self._ids:
@@ -230,7 +230,7 @@ class SharedRequests(AdminCore):
 
         def done(response: Any, now_ms: int) -> None:
             self._in_flight[lane] -= 1
-            self._learn_limit(size, is_answered=response is not None)
+            self._learn_limit(size, has_response=response is not None)
             parts = {
                 (names.get(topic, topic), index): part
                 for topic, index, part in (() if response is None else api.parts(response))
@@ -249,14 +249,14 @@ class SharedRequests(AdminCore):
         )
         return left
 
-    def _learn_limit(self, size: int, *, is_answered: bool) -> None:
+    def _learn_limit(self, size: int, *, has_response: bool) -> None:
         """A broker closes the connection for a request that is too large, and gives no reason:
         Kafka above `socket.request.max.bytes`, Event Hubs above 1,046,528 bytes ("Apache Kafka
         client configurations", in its manual). A broker that dies looks the same, so the limit
         stays near a size that has worked."""
-        if is_answered:
-            self._answered_bytes = max(self._answered_bytes, size)
-        elif size > (smaller := max(size // 2, self._answered_bytes * 9 // 10, SHRUNK_BYTES_MIN)):
+        if has_response:
+            self._accepted_bytes = max(self._accepted_bytes, size)
+        elif size > (smaller := max(size // 2, self._accepted_bytes * 9 // 10, SHRUNK_BYTES_MIN)):
             self.produce_bytes_max = min(self.produce_bytes_max, smaller)
 
     def _handle_part(self, entry: _Entry, part: Any, code: int, now_ms: int) -> None:
@@ -288,6 +288,6 @@ class SharedRequests(AdminCore):
             del self._coordinators[entry.api.group]
         if self._failing_since_ms is None:
             self._failing_since_ms = now_ms
-        entry.why, entry.due_ms = f"it answers {error_name(code)}", now_ms + RETRY_MS
+        entry.why, entry.due_ms = f"it responds with {error_name(code)}", now_ms + RETRY_MS
         self._waiting.append(entry)
         self.exchange.refresh_soon(now_ms)

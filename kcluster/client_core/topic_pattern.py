@@ -43,12 +43,12 @@ class TopicPattern:
         exchange = self._exchange
         if response is None:
             exchange.try_another()
-            pause_ms = exchange.patience.pause_ms(exchange.waits.note(CLUSTER, now_ms))
+            pause_ms = exchange.timeouts.pause_ms(exchange.waits.note(CLUSTER, now_ms))
             exchange.later(now_ms + pause_ms, self.list_topics)
             return
         exchange.waits.end(CLUSTER)
         exchange.learn_brokers(response)
-        exchange.later(now_ms + exchange.patience.pattern_ms, self.list_topics)
+        exchange.later(now_ms + exchange.timeouts.pattern_ms, self.list_topics)
         matching = sorted(
             topic.name
             for topic in response.topics

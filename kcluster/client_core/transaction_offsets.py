@@ -132,7 +132,7 @@ class TransactionOffsets:
             for code in codes:
                 waited_ms = self._exchange.waits.note(coordination.name, now_ms, code)
                 coordination.refused(code, now_ms)
-            self._ask_at_ms = now_ms + self._exchange.patience.pause_ms(waited_ms)
+            self._ask_at_ms = now_ms + self._exchange.timeouts.pause_ms(waited_ms)
             self._exchange.later(self._ask_at_ms, self._pump)
             return
         self._exchange.waits.end(coordination.name)

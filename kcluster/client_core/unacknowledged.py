@@ -46,13 +46,13 @@ class Unacknowledged:
         if not self._brokers or not self._is_wanted:
             return
 
-        def answered(response: MetadataResponse | None, now_ms: int) -> None:
+        def on_response(response: MetadataResponse | None, now_ms: int) -> None:
             self._asked -= 1
 
         for broker in sorted(self._brokers):
             self._asked += 1
             self._exchange.ask(
-                broker, MetadataRequest(topics=[]), METADATA_VERSION, MetadataResponse, answered,
+                broker, MetadataRequest(topics=[]), METADATA_VERSION, MetadataResponse, on_response,
                 now_ms=now_ms,
             )  # fmt: skip
         self._brokers.clear()

@@ -1,6 +1,6 @@
 """What a client waits for: each request that failed and will be repeated.
 
-    state machine: request refused or lost --note--> Waits <--end-- request answered
+    state machine: request refused or lost --note--> Waits <--end-- response arrived
 
 A state machine calls `note` each time it postpones something. `explanation.py` makes sentences of
 that for the user.

@@ -53,7 +53,7 @@ class ProcessConnections:
         if image is None:
             raise Unhealthy(
                 "the cluster's metadata cannot be read",
-                "neither the coordinator nor a broker answers",
+                "neither the coordinator nor a broker responds",
                 f"kcluster status -c {self.control.name}",
             )
         return image

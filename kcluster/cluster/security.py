@@ -41,7 +41,7 @@ RESOURCES: Final = {
 def check_has_passwords(name: str, security: Security) -> None:
     """Raises UsageError when clients of this cluster cannot authenticate with a password."""
     if not set(WITH_PASSWORD) & set(security.mechanisms):
-        what = f"cluster {name} has no sign-in with passwords"
+        what = f"cluster {name} has no authentication with passwords"
         raise InvalidInput(what, "", 'Cluster(auth="scram")')
 
 

@@ -185,8 +185,8 @@ class Store:
     def _connected(self, deadline: Deadline) -> Admin:
         while (admin := self._admin) is None:
             try:
-                patience = Timeouts(request_ms=topic.REQUEST_MS)
-                self._admin = admin_for(self._connect(), patience=patience)
+                timeouts = Timeouts(request_ms=topic.REQUEST_MS)
+                self._admin = admin_for(self._connect(), timeouts=timeouts)
             except UsageError:
                 if deadline.left_ms < 2000 * RETRY_S:
                     raise

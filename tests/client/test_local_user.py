@@ -1,4 +1,4 @@
-"""Clients that sign in to a cluster of this machine by the name of a user."""
+"""Clients that authenticate to a cluster of this machine by the name of a user."""
 
 from __future__ import annotations
 

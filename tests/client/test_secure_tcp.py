@@ -54,7 +54,7 @@ def why_refused(broker: SecureBroker, security: ClientSecurity | None) -> str:
 
 
 @pytest.mark.parametrize("mechanism", MECHANISMS)
-def test_a_client_signs_in_with_each_mechanism(
+def test_a_client_authenticates_with_each_mechanism(
     broker: SecureBroker, mechanism: str, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     broker.mechanisms, broker.token = (mechanism,), "abc.def.ghi"
@@ -114,7 +114,7 @@ def test_a_refused_token_is_reported_with_the_reason_of_the_broker(
     assert "cannot read the token" in why_refused(broker, ClientSecurity(token_file=str(file)))
 
 
-def test_a_client_signs_in_again_before_its_session_ends(
+def test_a_client_authenticates_again_before_its_session_ends(
     broker: SecureBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(random, "uniform", lambda low, high: 0.0)
@@ -229,13 +229,13 @@ def test_a_client_at_the_wrong_kind_of_port_is_told_so(
     with pytest.raises(UsageError) as raised:
         topics(broker, ClientSecurity(ca=authority.pem))
     assert "it may not speak TLS" in raised.value.why
-    signing_in = ClientSecurity(user="alice", password="x")
-    assert "nobody can sign in" in why_refused(broker, signing_in)
+    with_user = ClientSecurity(user="alice", password="x")
+    assert "nobody can authenticate" in why_refused(broker, with_user)
     broker.mechanisms = ("SCRAM-SHA-256",)
-    assert "serves only clients that sign in" in why_refused(broker, None)
+    assert "serves only clients that authenticate" in why_refused(broker, None)
     broker.context = showing(authority.issue())
     assert "speaks TLS" in why_refused(broker, None)
-    assert "speaks TLS" in why_refused(broker, signing_in)
+    assert "speaks TLS" in why_refused(broker, with_user)
 
 
 # --- blocking sockets -------------------------------------------------------------------------

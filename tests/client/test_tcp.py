@@ -1,4 +1,4 @@
-"""Clients over TCP, with brokers that do not answer, cannot be reached or cannot be resolved."""
+"""Clients over TCP, with brokers that do not respond, cannot be reached or cannot be resolved."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def silent_at_first() -> Iterator[tuple[str, list[list[int]]]]:
         thread.join(10)
 
 
-def test_a_request_without_an_answer_is_repeated_on_a_new_connection() -> None:
+def test_a_request_without_a_response_is_repeated_on_a_new_connection() -> None:
     with silent_at_first() as (address, asked):
         with Admin(address, patience=Patience(request_ms=200)) as admin:
             [broker] = admin.cluster().brokers
@@ -163,7 +163,7 @@ def test_a_slow_name_lookup_does_not_delay_other_brokers(
     with advertising("here", 1) as address:
         transport = TcpTransport(parse_bootstrap(f"slow:{free_port()},{address}"))
         assert transport.reach()
-        assert transport.why_lost(-1) == "the name server has not answered for slow"
+        assert transport.why_lost(-1) == "the name server has not responded for slow"
         assert transport.send(-1, b"for the broker that is looked up")
         names["slow"].set()
         lost = transport.wait(5000)

@@ -99,7 +99,7 @@ def test_fetched_records_that_the_log_no_longer_has_are_not_returned() -> None:
     assert [bytes(each.value or b"") for each in taken[12:]] == [b"new", b"new"]
 
 
-def test_a_topic_is_not_missing_because_a_broker_does_not_answer() -> None:
+def test_a_topic_is_not_missing_because_a_broker_does_not_respond() -> None:
     cluster = filled()
     patience = Patience(request_ms=500, topic_ms=500)
     core = ConsumerCore(Exchange([1, 2, 3], patience), ConsumerSettings())
@@ -303,7 +303,7 @@ def test_a_pattern_follows_the_topics_that_are_created_and_deleted() -> None:
     cluster.create("orders-eu", 1)
     cluster.logs[TopicPartition("orders-eu", 0)].add(Record(b"before it was noticed"))
     cluster.delete("orders")
-    until_ms = cluster.now_ms + 2 * core.exchange.patience.pattern_ms
+    until_ms = cluster.now_ms + 2 * core.exchange.timeouts.pattern_ms
     taken = []
     while cluster.now_ms < until_ms:
         cluster.step(core)

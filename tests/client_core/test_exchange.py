@@ -67,7 +67,7 @@ def test_a_lost_connection_ends_the_throttling() -> None:
     assert sent_to(exchange) == [1]
 
 
-def test_a_broker_that_does_not_answer_in_time_is_reported_once() -> None:
+def test_a_broker_that_does_not_respond_in_time_is_reported_once() -> None:
     exchange = Exchange([1, 2], Patience(request_ms=1000))
     answers: list[Any] = []
     ask(exchange, 1, 0, answers)
@@ -170,7 +170,7 @@ def test_only_a_topic_that_is_not_known_may_be_created() -> None:
     assert not exchange.outgoing[0].request.allow_auto_topic_creation
 
 
-def test_another_broker_is_asked_when_one_does_not_answer_soon() -> None:
+def test_another_broker_is_asked_when_one_does_not_respond_soon() -> None:
     exchange = Exchange([1, 2, 3], Patience(another_ms=500))
     view = exchange.follow("orders", 0)
     exchange.tick(499)

@@ -122,7 +122,7 @@ def test_the_reason_names_an_unreachable_broker_and_the_cause() -> None:
     ]
 
 
-def test_the_reason_names_a_broker_that_does_not_answer() -> None:
+def test_the_reason_names_a_broker_that_does_not_respond() -> None:
     brokers = Brokers(producer(), Metadata=metadata(1, [1], []), Produce=None)
     [reason] = brokers.run(3000)
     assert reason.startswith("broker 1 has not acknowledged the records")
@@ -154,7 +154,7 @@ def test_short_waits_and_fetches_without_records_have_no_reason() -> None:
     exchange.ask(
         1, FindCoordinatorRequest(), 4, m.MetadataResponse, lambda *_: None, now_ms=0
     )  # fmt: skip
-    assert Explanation(exchange).reason(2000) == "broker 1 has not answered FindCoordinator"
+    assert Explanation(exchange).reason(2000) == "broker 1 has not responded to FindCoordinator"
 
 
 def test_a_topic_that_is_created_later_is_read_from_its_start() -> None:
@@ -178,9 +178,9 @@ def test_the_reason_distinguishes_a_paused_broker_from_a_missing_controller() ->
     admin = AdminCore(Exchange([1]))
     admin.start(operations.create_topic("t"), 0)
     assert list(Brokers(admin, CreateTopics=None).run(3000)) == [
-        "broker 1 has not answered CreateTopics: it waits for the controller"
+        "broker 1 has not responded to CreateTopics: it waits for the controller"
     ]
     admin.exchange.state_of = lambda broker_id: "paused"
     assert Explanation(admin.exchange).reason(3000) == (
-        "broker 1 has not answered CreateTopics: it is paused"
+        "broker 1 has not responded to CreateTopics: it is paused"
     )

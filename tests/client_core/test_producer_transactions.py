@@ -344,7 +344,7 @@ def test_a_slow_transaction_is_told_from_a_second_producer(cluster: Transactions
 
 
 @BOTH
-def test_a_commit_without_an_answer_is_not_called_aborted(cluster: TransactionsOfLists) -> None:
+def test_a_commit_without_a_response_is_not_called_aborted(cluster: TransactionsOfLists) -> None:
     producer = Producer(cluster, delivery_ms=2_000)
     producer.begin()
     producer.send(b"1")

@@ -329,7 +329,7 @@ def test_a_lasting_error_is_reported_once_and_the_wait_is_explained() -> None:
     assert [each.code for each in stage.core.problems] == [ErrorCode.GROUP_AUTHORIZATION_FAILED]
     stage.exchange.waits.end("the cluster")
     reason = Explanation(stage.exchange).reason(stage.now_ms)
-    assert reason == "jobs-0: broker 1 answers GROUP_AUTHORIZATION_FAILED"
+    assert reason == "jobs-0: broker 1 responds with GROUP_AUTHORIZATION_FAILED"
 
 
 def test_close_sends_the_last_acknowledgements_ends_the_sessions_and_leaves() -> None:

@@ -1,4 +1,4 @@
-"""A `Cluster` with TLS, sign-in and ACLs, used by clients of other libraries."""
+"""A `Cluster` with TLS, authentication and ACLs, used by clients of other libraries."""
 
 from __future__ import annotations
 
@@ -141,7 +141,7 @@ def test_an_old_cluster_gains_security_and_keeps_it_until_it_is_switched_off(
         assert cluster.client_settings() == ClientSettings(cluster.bootstrap)
         assert outcome(cluster.client_settings(), "orders") == "ok"
         assert len(cluster.topic("orders").records(3)) == 3
-        with pytest.raises(UsageError, match="has no sign-in with passwords"):
+        with pytest.raises(UsageError, match="has no authentication with passwords"):
             cluster.add_user("alice")
         assert list(cluster.image().credentials) == ["admin"]
 
@@ -172,7 +172,7 @@ def test_rights(kcluster_async):
 """
 
 
-def test_a_test_run_signs_in_to_a_cluster_that_runs(
+def test_a_test_run_authenticates_to_a_cluster_that_runs(
     cluster: Cluster, pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")

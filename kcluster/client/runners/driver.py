@@ -151,7 +151,7 @@ class Driver:
         self._is_read_only = getattr(transport, "is_read_only", False)
         self._shared = transport if isinstance(transport, SharedTransport) else None
         self._negotiation = None if transport.is_ours else Negotiation(on_unsupported)
-        self._unanswered: dict[tuple[int, int], Outgoing] = {}
+        self._in_flight: dict[tuple[int, int], Outgoing] = {}
         """Requests without a response, by (broker id, correlation id)."""
         if hasattr(transport, "state_of"):
             self._exchange.state_of = transport.state_of
@@ -213,7 +213,7 @@ class Driver:
         for broker_id in self._exchange.take_silent():
             if not self._transport.is_ours:
                 self._transport.hang_up(broker_id)
-                self._lost(broker_id, "it did not answer in time")
+                self._lost(broker_id, "it did not respond in time")
         if self._logs_waits and now_ms >= self._next_reason_check_ms:
             self._next_reason_check_ms = now_ms + REASON_CHECK_MS
             self._log_reason(now_ms)
@@ -240,7 +240,7 @@ class Driver:
             if not self._transport.send(each.broker_id, b"".join(parts)):
                 unreachable.add(each.broker_id)
             elif each.response is not None:
-                self._unanswered[each.broker_id, each.correlation] = each
+                self._in_flight[each.broker_id, each.correlation] = each
         for broker_id in unreachable:
             self._lost(broker_id)
 
@@ -255,8 +255,8 @@ class Driver:
             self._logged_reasons.clear()
 
     def _lost(self, broker_id: int, why: str = "") -> None:
-        self._unanswered = {
-            key: each for key, each in self._unanswered.items() if each.broker_id != broker_id
+        self._in_flight = {
+            key: each for key, each in self._in_flight.items() if each.broker_id != broker_id
         }
         if self._negotiation is not None:
             self._negotiation.lost(broker_id)
@@ -270,12 +270,12 @@ class Driver:
                 " header"
             )
         correlation = int.from_bytes(frame[:4], "big", signed=True)
-        sent = self._unanswered.pop((event.broker_id, correlation), None)
+        sent = self._in_flight.pop((event.broker_id, correlation), None)
         if sent is None or sent.response is None:
             return
         _, position = parse_response_header(frame, sent.request.KEY, sent.version)
         if correlation == CORRELATION and self._negotiation is not None:
-            released = self._negotiation.answered(event.broker_id, frame[position:])
+            released = self._negotiation.on_response(event.broker_id, frame[position:])
             # Requests that have timed out in the meantime are not sent: their senders repeat them.
             self._send(
                 [

@@ -1,7 +1,7 @@
 """Applies a `ClientSecurity` to the connections of a client: the TLS handshake and authentication.
 
     Access(security).encrypted(socket, host)   the socket with TLS, on which the handshake is due
-    Access(security).sign_in()                 the requests with which a connection begins
+    Access(security).sasl_exchange()           the requests with which a connection begins
 
 `secure_tcp` uses it without blocking, and `open_socket` for programs that have a plain socket.
 """
@@ -134,7 +134,7 @@ class Access:
             opened, server_hostname=host.rstrip("."), do_handshake_on_connect=False
         )
 
-    def sign_in(self) -> SaslExchange | None:
+    def sasl_exchange(self) -> SaslExchange | None:
         """A new SASL exchange; None if this client has no user. Raises UsageError when the file
         with its token cannot be read."""
         given = self._security
@@ -274,12 +274,12 @@ def open_socket(
     two do not accept each other."""
     access = Access(security) if security is not None else None
     while True:
-        sign_in = access.sign_in() if access is not None else None
+        sasl = access.sasl_exchange() if access is not None else None
         opened = socket.create_connection(address, timeout_s)
         if access is None:
             return opened
         try:
-            return secured(opened, address[0], access, sign_in)
+            return secured(opened, address[0], access, sasl)
         except OtherMechanism as other:
             if not access.accepts(other):
                 raise not_accepted(address, other, access.user) from None
@@ -288,20 +288,20 @@ def open_socket(
 
 
 def secured(
-    opened: socket.socket, host: str, access: Access, sign_in: SaslExchange | None
+    opened: socket.socket, host: str, access: Access, sasl: SaslExchange | None
 ) -> socket.socket:
     """Do the TLS handshake and this authentication on a blocking socket, which an error closes."""
     try:
         if access.is_encrypted:
             opened = encrypted = access.encrypted(opened, host)
             encrypted.do_handshake()
-        request = None if sign_in is None else sign_in.begin()
-        while sign_in is not None and request is not None:
+        request = None if sasl is None else sasl.begin()
+        while sasl is not None and request is not None:
             opened.sendall(request)
             size = int.from_bytes(_exactly(opened, 4), "big")
             if size > FRAME_BYTES_MAX:
                 raise RemoteProtocolError("it does not speak Kafka's protocol at this port")
-            request = sign_in.answered(_exactly(opened, size))
+            request = sasl.on_response(_exactly(opened, size))
     except BaseException:
         opened.close()
         raise
@@ -313,7 +313,7 @@ def _exactly(opened: socket.socket, size: int) -> bytes:
     while size:
         part = opened.recv(size)
         if not part:
-            raise RemoteProtocolError("it closed the connection during the sign-in")
+            raise RemoteProtocolError("it closed the connection during authentication")
         parts.append(part)
         size -= len(part)
     return b"".join(parts)

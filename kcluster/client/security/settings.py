@@ -68,7 +68,7 @@ class ClientSecurity:
         if bool(self.user) != bool(self.password):
             missing = "password" if self.user else "user"
             raise ArgumentError(
-                f"the {missing} is missing", "signing in needs a user and a password"
+                f"the {missing} is missing", "authentication needs a user and a password"
             )
         if self.password.endswith(("\n", "\r")):
             raise ArgumentError(

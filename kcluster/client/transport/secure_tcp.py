@@ -45,7 +45,7 @@ class _SecureConnection(Connection):
     """The TLS handshake has begun, and is not complete."""
     wants_to_write: bool = False
     """The handshake goes on when the socket is writable, not when it is readable."""
-    sign_in: SaslExchange | None = None
+    sasl: SaslExchange | None = None
     """Set while the client authenticates, for the first time or again."""
     held: deque[memoryview] | None = field(default_factory=deque)
     """Requests that wait for the end of these steps. None when they can be sent."""
@@ -54,7 +54,7 @@ class _SecureConnection(Connection):
 
     def requests(self) -> deque[memoryview]:
         """The requests that were not sent yet, of a connection that is not ready for them."""
-        is_connecting = not self.is_shaking_hands and self.sign_in is None
+        is_connecting = not self.is_shaking_hands and self.sasl is None
         return deque([*(self.unsent if is_connecting else ()), *(self.held or ())])
 
 
@@ -65,7 +65,7 @@ class SecureTcpTransport(TcpTransport):
         super().__init__(bootstrap)
         self._access = Access(security)
         self._silent: Address | None = None
-        """A broker that has closed a connection without TLS before it answered anything."""
+        """A broker that has closed a connection without TLS before its first response."""
 
     def send(self, broker_id: int, frame: bytes | memoryview) -> bool:
         connection = cast("_SecureConnection | None", self._open.get(broker_id))
@@ -118,23 +118,23 @@ class SecureTcpTransport(TcpTransport):
         self, connection: _SecureConnection, *, is_first: bool = True
     ) -> None:
         try:
-            sign_in = self._access.sign_in()
+            sasl = self._access.sasl_exchange()
         except UsageError as error:
             self._fail(connection, error)
             return
-        if sign_in is None:
+        if sasl is None:
             self._release_requests(connection)
             return
-        connection.sign_in = sign_in
-        first = sign_in.begin() if is_first else sign_in.begin_again()
+        connection.sasl = sasl
+        first = sasl.begin() if is_first else sasl.begin_again()
         connection.unsent.append(memoryview(first))
         if not is_first:
             self._watch(connection)
 
     def _continue_authentication(self, connection: _SecureConnection, frame: Any) -> None:
-        assert connection.sign_in is not None
+        assert connection.sasl is not None
         try:
-            request = connection.sign_in.answered(frame)
+            request = connection.sasl.on_response(frame)
         except OtherMechanism as other:
             if self._access.accepts(other):
                 self._reconnect(connection)
@@ -146,9 +146,9 @@ class SecureTcpTransport(TcpTransport):
             if request is not None:
                 connection.unsent.append(memoryview(request))
             else:
-                if connection.sign_in.lifetime_ms > 0:
+                if connection.sasl.lifetime_ms > 0:
                     part = random.uniform(*SESSION_PART)
-                    lifetime_s = connection.sign_in.lifetime_ms / 1000
+                    lifetime_s = connection.sasl.lifetime_ms / 1000
                     connection.again_s = clock.monotonic() + lifetime_s * part
                 self._release_requests(connection)
             self._flush(connection)
@@ -157,7 +157,7 @@ class SecureTcpTransport(TcpTransport):
         """Requests can be sent from now on."""
         assert connection.held is not None
         connection.unsent.extend(connection.held)
-        connection.sign_in = connection.held = None
+        connection.sasl = connection.held = None
         if connection.connecting_until is not None:
             super()._accepted(connection)
 
@@ -217,7 +217,7 @@ class SecureTcpTransport(TcpTransport):
         assert isinstance(connection, _SecureConnection)
         if connection.is_shaking_hands:
             self._shake_hands(connection)
-        elif connection.sign_in is not None:
+        elif connection.sasl is not None:
             self._flush(connection)
         else:
             super()._write(connection)
@@ -243,7 +243,7 @@ class SecureTcpTransport(TcpTransport):
 
     def _cut(self, connection: Connection, events: list[Arrived | Lost]) -> None:
         assert isinstance(connection, _SecureConnection)
-        if connection.sign_in is None:
+        if connection.sasl is None:
             super()._cut(connection, events)
             return
         arrived: list[Arrived | Lost] = []

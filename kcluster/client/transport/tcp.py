@@ -2,7 +2,7 @@
 
 The brokers at the bootstrap addresses get negative ids, because their real ids are not known yet.
 These are used until a Metadata response has named the brokers. Requests are pipelined: a broker
-answers the requests of a connection in their order.
+responds to the requests of a connection in their order.
 
 Only `wait` and `reach` block. Names are looked up, connections opened and requests sent during
 `wait`. An event loop can watch `fileno` instead, and call `wait(0)` when it is readable.
@@ -65,8 +65,8 @@ class Connection:
     filled: int = 0
     """How many bytes of `frame` have been received."""
     has_versions: bool = False
-    """Whether the broker has answered ApiVersions. Not kept up to date once any broker has answered
-    another request."""
+    """Whether the broker has responded to ApiVersions. Not kept up to date once any broker has
+    responded to another request."""
 
 
 class TcpTransport:
@@ -84,7 +84,7 @@ class TcpTransport:
         self._addresses = {-1 - i: address for i, address in enumerate(bootstrap)}
         self.bootstrap = ",".join(address_text(*address) for address in self._addresses.values())
         self._is_served = False
-        """Whether a broker has ever answered anything but ApiVersions."""
+        """Whether a broker has ever responded to anything but ApiVersions."""
         self._refusals = 0
         """How many connections have ended while `_is_served` was False."""
         self._untried = set(self._addresses)
@@ -153,7 +153,7 @@ class TcpTransport:
                 has_warned = True
                 names = ", ".join(self._addresses[each][0] for each in self._resolving)
                 logging.getLogger(LOGGER).warning(
-                    "still waiting: the name server has not answered for %s", names
+                    "still waiting: the name server has not responded for %s", names
                 )
             is_resolving = bool(self._resolving)
             # If this raises, one address has refused this client, and another has accepted it.
@@ -167,7 +167,7 @@ class TcpTransport:
     def why_lost(self, broker_id: int) -> str:
         broker_id = broker_of_connection(broker_id)
         if any(broker_of_connection(each) == broker_id for each in self._resolving):
-            return f"the name server has not answered for {self._addresses[broker_id][0]}"
+            return f"the name server has not responded for {self._addresses[broker_id][0]}"
         return self._why.get(broker_id, "")
 
     def send(self, broker_id: int, frame: bytes | memoryview) -> bool:
@@ -354,17 +354,17 @@ class TcpTransport:
         address = self._addresses[broker_id]
         self._refusals += 1
         if not connection.has_versions:
-            self._why[broker_id] += " without an answer: it may expect TLS"
+            self._why[broker_id] += " without a response: it may expect TLS"
             if self._refusals == REFUSALS_MAX:
                 from kcluster.client.transport.tls_probe import probe  # noqa: PLC0415 - it imports ssl
 
                 probe(address, lambda: self._speaks_tls(address))
             return
-        # Apache Kafka answers ApiVersions before authentication, and then expects that.
-        self._why[broker_id] += " after ApiVersions: clients may have to sign in"
+        # Apache Kafka responds to ApiVersions before authentication, and then expects that.
+        self._why[broker_id] += " after ApiVersions: clients may have to authenticate"
         if self._refusals >= REFUSALS_MAX:
             self.failure = AuthenticationFailed(
-                f"{address_text(*address)} serves only clients that sign in",
+                f"{address_text(*address)} serves only clients that authenticate",
                 "it closes the connection after ApiVersions",
                 ConnectionOptions(
                     "--user NAME --password-file FILE; a properties file needs"
@@ -471,7 +471,7 @@ class TcpTransport:
             self._learn_service(connection, events)
 
     def _learn_service(self, connection: Connection, events: list[Arrived | Lost]) -> None:
-        """Remember whether the broker has answered ApiVersions or anything else."""
+        """Remember whether the broker has responded to ApiVersions or anything else."""
         self._is_served = connection.frame is not None
         for event in events:
             if isinstance(event, Arrived) and event.broker_id == connection.broker_id:

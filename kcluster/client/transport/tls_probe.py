@@ -20,7 +20,7 @@ TLS_RECORD_TYPES: Final = (b"\x15", b"\x16")
 
 
 def speaks_tls(address: tuple[str, int]) -> bool:
-    """Begin a handshake, and return whether the port answers it."""
+    """Begin a handshake, and return whether the port responds to it."""
     with contextlib.suppress(OSError), socket.create_connection(address, TIMEOUT_S) as opened:
         opened.sendall(_client_hello())
         return opened.recv(1) in TLS_RECORD_TYPES

@@ -69,7 +69,7 @@ class BusTransport:
         self._refresh_states()
 
     def brokers(self) -> list[int]:
-        # A paused broker does not answer, so it is asked last.
+        # A paused broker does not respond, so it is asked last.
         return sorted(self._endpoints, key=lambda each: (self._states[each] != "running", each))
 
     def learn(self, broker_id: int, host: str, port: int) -> None:

@@ -86,7 +86,7 @@ def run(
     targets: list[Target], plan: Plan, progress: Callable[[str, Round], None] | None = None
 ) -> list[Outcome]:
     """Measure the targets, and return one outcome for each. `progress` is called after each round.
-    UsageError or ApiError if a cluster does not answer or refuses the load."""
+    UsageError or ApiError if a cluster does not respond or refuses the load."""
     with ExitStack() as stack:
         loads = [stack.enter_context(writing(target, plan)) for target in targets]
         outcomes = [

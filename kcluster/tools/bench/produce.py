@@ -224,7 +224,7 @@ class Connections:
         while open_requests:
             ready = self._poll.poll(STUCK_S * 1000)
             if not ready:
-                raise ApiError(ErrorCode.REQUEST_TIMED_OUT, f"no answer for {STUCK_S:g} s")
+                raise ApiError(ErrorCode.REQUEST_TIMED_OUT, f"no response for {STUCK_S:g} s")
             is_over = time.perf_counter() >= deadline
             for descriptor, _ in ready:
                 connection = self._connections[descriptor]

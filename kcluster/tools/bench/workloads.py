@@ -160,7 +160,7 @@ def compare(
     note: Callable[[str], None],
 ) -> Iterator[Result]:
     """Compare two clusters, and yield each figure when it is known. `warm_up_s` limits the warm-up.
-    `note` gets lines about the progress. UsageError or ApiError if a cluster does not answer."""
+    `note` gets lines about the progress. UsageError or ApiError if a cluster does not respond."""
     clusters = [MeasuredCluster(target) for target in targets]
     for cluster in clusters:
         if not cluster.pids:

@@ -68,7 +68,7 @@ def read(source: Admin, topics: Container[str]) -> dict[str, Offsets]:
             if tp.topic not in topics:
                 continue
             if part.error_code:
-                group.note = f"the source answers {error_name(part.error_code)} for {tp}"
+                group.note = f"the source responds with {error_name(part.error_code)} for {tp}"
                 group.is_missing = True
             else:
                 group.offsets[tp], group.metadata[tp] = part.committed_offset, part.metadata or ""

@@ -35,7 +35,7 @@ NAMED_MAX: Final = 8
 """A note names at most so many subjects."""
 
 _Listing = dict[str, dict[int, Entry]]
-"""The answer to `GET /schemas`, by subject and version."""
+"""The response to `GET /schemas`, by subject and version."""
 
 
 class _Ended(Exception):
@@ -43,7 +43,7 @@ class _Ended(Exception):
 
 
 class _Version(msgspec.Struct, frozen=True):
-    """What `Entry` lacks of the answer for a version."""
+    """What `Entry` lacks of the response for a version."""
 
     id: int
     metadata: dict[str, Any] | None = None
@@ -184,7 +184,8 @@ class SchemaCopy:
             for number in (subjects.get(name) or self._done[name]).versions:
                 names += [each.subject for each in self._entries[name, number].references or ()]
         if empty := {name for name, each in subjects.items() if not each.versions}:
-            # A subject may just have been deleted for good. Or a proxy answers 404 for a `/` in it.
+            # A subject may just have been deleted for good. Or a proxy responds with 404 for a `/`
+            # in it.
             for name in sorted(empty.intersection(self._chosen())):
                 self._note_unread(f"{name} is left out, since the source shows no version of it.")
         for name in self._done.keys() - seen if not self._unread else ():
@@ -229,11 +230,11 @@ class SchemaCopy:
 
     def _entry(self, subject: str, number: int) -> Entry:
         path = f"{subject_path(subject)}/versions/{number}?deleted=true"
-        answer = self._source.request("GET", path)
+        response = self._source.request("GET", path)
         try:
-            entry, rest = msgspec.convert(answer, Entry), msgspec.convert(answer, _Version)
+            entry, rest = msgspec.convert(response, Entry), msgspec.convert(response, _Version)
         except msgspec.ValidationError as error:
-            what = f"{self._source.url} does not answer like a schema registry"
+            what = f"{self._source.url} does not respond like a schema registry"
             raise UsageError(what, printable(str(error))) from None
         if any((rest.metadata or {}).values()) or any((rest.rules or {}).values()):
             self._note(f"The metadata and the rules of {subject} are left out.")
@@ -408,7 +409,7 @@ class SchemaCopy:
             for place in self._missing:
                 self._check_end()
                 self._import(self._entries[place])
-        # A registry may answer with the id of a schema that it has, and add no version.
+        # A registry may respond with the id of a schema that it has, and add no version.
         for subject in importing:
             self._check_end()
             self._found[subject] = self._subject(

@@ -17,22 +17,22 @@ from tests.support.client.secure_broker import SecureBroker, running, showing
 from tests.support.raw_connection import Connection
 
 
-def test_a_broker_that_does_not_answer_is_logged_and_then_an_error(
+def test_a_broker_that_does_not_respond_is_logged_and_then_an_error(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(explanation, "TOLD_AFTER_MS", 20)
     with (
         socket.create_server(("127.0.0.1", 0)) as server,
         Admin(f"127.0.0.1:{server.getsockname()[1]}", timeout_ms=300) as admin,
-        pytest.raises(TimedOut, match="no broker answered in time"),
+        pytest.raises(TimedOut, match="no broker responded in time"),
     ):
         topic.brokers(admin)
     assert [record.getMessage() for record in caplog.records] == [
-        "still waiting: the broker at the bootstrap address has not answered Metadata"
+        "still waiting: the broker at the bootstrap address has not responded to Metadata"
     ]
 
 
-def test_a_benchmark_signs_in() -> None:
+def test_a_benchmark_authenticates() -> None:
     authority = Authority()
     context = showing(authority.issue())
     with running(SecureBroker(context, ("PLAIN",), {"alice": "wonderland"})) as broker:

@@ -179,7 +179,7 @@ def test_equal_records_are_counted() -> None:
 
 
 @pytest.mark.usefixtures("passes_all")
-def test_a_batch_without_an_answer_is_not_repeated_to_a_broker_that_forgot_the_producer() -> None:
+def test_a_batch_without_a_response_is_not_repeated_to_a_broker_that_forgot_the_producer() -> None:
     source, target = plain(3), Log()
     process = Process([source], [target])
     _, kind, batch, call = process.until_it_writes(2)
