@@ -108,5 +108,5 @@ class OfOneProcess:
         raise ArgumentError(
             f"{kind} objects cannot be copied or sent to another process",
             "their connections belong to this process",
-            f"create the {kind} in the other process", 2,
-        )  # fmt: skip
+            f"create the {kind} in the other process",
+        )

@@ -79,9 +79,10 @@ class ShareCalls(Runner):
         names = subscription(topics)
         if not (group and names):
             raise ArgumentError(
-                f"{type(self).__name__} needs {'topics' if group else 'a group'}", "",
-                f'{type(self).__name__}("localhost:19092", "jobs", group="workers")', 2,
-            )  # fmt: skip
+                f"{type(self).__name__} needs {'topics' if group else 'a group'}",
+                "",
+                f'{type(self).__name__}("localhost:19092", "jobs", group="workers")',
+            )
         if acknowledgement not in (IMPLICIT, EXPLICIT):
             raise InvalidInput(
                 f"acknowledgement cannot be {acknowledgement!r}",

@@ -416,7 +416,7 @@ class RegistryClient:
             why = f"it has not responded in {self.timeout_s:g} s"
         elif isinstance(error, ssl.SSLError):
             why = access.tls_problem(error)
-            hint = ConnectionOptions("--registry-ca FILE") if why == access.UNKNOWN_CA else ""
+            hint = ConnectionOptions("--registry-ca FILE") if access.is_unknown_ca(error) else ""
         elif isinstance(error, ConnectionResetError | http.client.HTTPException):
             is_plain = self.url.startswith("http:")
             why = "it has not responded in HTTP" + "; it may need https://" * is_plain

@@ -35,14 +35,17 @@ FRAME_BYTES_MAX: Final = 1 << 20
 
 NOT_TLS: Final = "it does not speak TLS at this port"
 
-UNKNOWN_CA: Final = "its certificate was not issued by an authority that this client trusts"
+UNKNOWN_CA: Final = (7, 18, 19, 20, 21)
+"""OpenSSL's codes for a certificate of an authority that is not trusted. With 7, that authority has
+the name of a trusted one."""
 
 REASONS: Final = {
     9: "its certificate is not valid yet",
     10: "its certificate has expired",
-    7: UNKNOWN_CA,  # another authority of the same name has issued it
-    18: UNKNOWN_CA, 19: UNKNOWN_CA, 20: UNKNOWN_CA, 21: UNKNOWN_CA,
-}  # fmt: skip
+    **dict.fromkeys(
+        UNKNOWN_CA, "its certificate was not issued by an authority that this client trusts"
+    ),
+}
 """The reasons for OpenSSL's codes of failed verifications, X509_V_ERR_..."""
 
 OTHER_HOST: Final = (62, 64)
@@ -171,11 +174,16 @@ def not_accepted(address: tuple[str, int], error: Exception, user: str) -> Authe
     if isinstance(error, UsageError):
         return AuthenticationFailed(error.what, error.why, error.hint)
     why, hint = tls_problem(error), ""
-    if why == UNKNOWN_CA:
+    if is_unknown_ca(error):
         hint = ConnectionOptions("--ca FILE, or ssl.truststore.location in a properties file")
     elif isinstance(error, ssl.SSLCertVerificationError):
         hint = f"openssl s_client -showcerts -connect {at}"
     return AuthenticationFailed(f"{at} cannot be used with TLS", why, hint)
+
+
+def is_unknown_ca(error: Exception) -> bool:
+    """Whether the handshake has failed because this client does not trust the authority."""
+    return isinstance(error, ssl.SSLCertVerificationError) and error.verify_code in UNKNOWN_CA
 
 
 def tls_problem(error: Exception) -> str:
