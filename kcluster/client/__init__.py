@@ -36,88 +36,94 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any, Final
 
+# Type checkers take `import Name as Name` as an export. At run time, `_NAMES` has the exports.
 if TYPE_CHECKING:
-    from kcluster.basics.model import TopicPartition
-    from kcluster.client.admin import Admin
-    from kcluster.client.async_share_consumer import AsyncShareConsumer
-    from kcluster.client.asynchronous import AsyncAdmin, AsyncConsumer, AsyncProducer
-    from kcluster.client.consumer import Consumer
-    from kcluster.client.producer import Producer
-    from kcluster.client.runners.driver import Arrived, Lost, Transport
-    from kcluster.client.security.settings import ClientSecurity
-    from kcluster.client.share_consumer import ShareConsumer
-    from kcluster.client.transactions import AsyncTransaction, Transaction
-    from kcluster.client_core.admin import Ask, Future, Operation, Pause, Start
-    from kcluster.client_core.consumer_settings import ConsumerSettings
-    from kcluster.client_core.deliveries import Delivered, Delivery, Failed
-    from kcluster.client_core.exchange import Patience
-    from kcluster.client_core.group_consumer import Assigned, Revoked
-    from kcluster.client_core.membership import MembershipSettings
-    from kcluster.client_core.pending_requests import Timeouts
-    from kcluster.client_core.places import Consumed, ConsumerRecord, From, Place, Progress
-    from kcluster.client_core.producer_settings import ProducerSettings
-    from kcluster.client_core.results import (
-        Broker,
-        ClientQuota,
-        ClusterDescription,
-        Config,
-        CreatedTopic,
-        Election,
-        Group,
-        GroupListing,
-        GroupMember,
-        GroupOffset,
-        LogDir,
-        NewTopic,
-        Offset,
-        OpenTransaction,
-        Partition,
-        PartitionReassignment,
-        ReplicaInfo,
-        ScramCredentialInfo,
-        Topic,
-        TransactionDescription,
-        TransactionListing,
-    )
-    from kcluster.client_core.security_operations import (
-        AclOperation,
-        AclPermissionType,
-        PatternType,
-        ResourceType,
-    )
-    from kcluster.client_core.share_consumer import ShareSettings
-    from kcluster.client_core.share_records import Acknowledged, Acquired, AcquiredRecord, Outcome
-    from kcluster.errors import (
-        ApiError,
-        ArgumentError,
-        AuthenticationFailed,
-        ErrorCode,
-        ProducerFailed,
-        ProducerFenced,
-        TransactionAborted,
-        UsageError,
-    )
-    from kcluster.wire.acl import Acl, AclFilter
-    from kcluster.wire.codec.message import Message
-    from kcluster.wire.messages.share_acknowledge import AcknowledgeType
-    from kcluster.wire.records.batches import Header, Record
-    from kcluster.wire.records.compression import Compression
-
-__all__ = [
-    "AcknowledgeType", "Acknowledged", "Acl", "AclFilter", "AclOperation", "AclPermissionType",
-    "Acquired", "AcquiredRecord", "Admin", "ApiError", "ArgumentError", "Arrived", "Ask",
-    "Assigned", "AsyncAdmin", "AsyncConsumer", "AsyncProducer", "AsyncShareConsumer",
-    "AsyncTransaction", "AuthenticationFailed", "Broker", "ClientQuota", "ClientSecurity",
-    "ClusterDescription", "Compression", "Config", "Consumed", "Consumer", "ConsumerRecord",
-    "ConsumerSettings", "CreatedTopic", "Delivered", "Delivery", "Election", "ErrorCode", "Failed",
-    "From", "Future", "Group", "GroupListing", "GroupMember", "GroupOffset", "Header", "LogDir",
-    "Lost", "MembershipSettings", "Message", "NewTopic", "Offset", "OpenTransaction", "Operation",
-    "Outcome", "Partition", "PartitionReassignment", "Patience", "PatternType", "Pause", "Place",
-    "Producer", "ProducerFailed", "ProducerFenced", "ProducerSettings", "Progress", "Record",
-    "ReplicaInfo", "ResourceType", "Revoked", "ScramCredentialInfo", "ShareConsumer",
-    "ShareSettings", "Start", "Timeouts", "Topic", "TopicPartition", "Transaction",
-    "TransactionAborted", "TransactionDescription", "TransactionListing", "Transport", "UsageError",
-]  # fmt: skip
+    from kcluster.basics.model import TopicPartition as TopicPartition
+    from kcluster.client.admin import Admin as Admin
+    from kcluster.client.async_share_consumer import AsyncShareConsumer as AsyncShareConsumer
+    from kcluster.client.asynchronous import AsyncAdmin as AsyncAdmin
+    from kcluster.client.asynchronous import AsyncConsumer as AsyncConsumer
+    from kcluster.client.asynchronous import AsyncProducer as AsyncProducer
+    from kcluster.client.consumer import Consumer as Consumer
+    from kcluster.client.producer import Producer as Producer
+    from kcluster.client.runners.driver import Arrived as Arrived
+    from kcluster.client.runners.driver import Lost as Lost
+    from kcluster.client.runners.driver import Transport as Transport
+    from kcluster.client.security.settings import ClientSecurity as ClientSecurity
+    from kcluster.client.share_consumer import ShareConsumer as ShareConsumer
+    from kcluster.client.transactions import AsyncTransaction as AsyncTransaction
+    from kcluster.client.transactions import Transaction as Transaction
+    from kcluster.client_core.admin import Ask as Ask
+    from kcluster.client_core.admin import Future as Future
+    from kcluster.client_core.admin import Operation as Operation
+    from kcluster.client_core.admin import Pause as Pause
+    from kcluster.client_core.admin import Start as Start
+    from kcluster.client_core.consumer_settings import ConsumerSettings as ConsumerSettings
+    from kcluster.client_core.deliveries import Delivered as Delivered
+    from kcluster.client_core.deliveries import Delivery as Delivery
+    from kcluster.client_core.deliveries import Failed as Failed
+    from kcluster.client_core.exchange import Patience as Patience
+    from kcluster.client_core.group_consumer import Assigned as Assigned
+    from kcluster.client_core.group_consumer import Revoked as Revoked
+    from kcluster.client_core.membership import MembershipSettings as MembershipSettings
+    from kcluster.client_core.pending_requests import Timeouts as Timeouts
+    from kcluster.client_core.places import Consumed as Consumed
+    from kcluster.client_core.places import ConsumerRecord as ConsumerRecord
+    from kcluster.client_core.places import From as From
+    from kcluster.client_core.places import Place as Place
+    from kcluster.client_core.places import Progress as Progress
+    from kcluster.client_core.producer_settings import ProducerSettings as ProducerSettings
+    from kcluster.client_core.results import Broker as Broker
+    from kcluster.client_core.results import ClientQuota as ClientQuota
+    from kcluster.client_core.results import ClusterDescription as ClusterDescription
+    from kcluster.client_core.results import Config as Config
+    from kcluster.client_core.results import CreatedTopic as CreatedTopic
+    from kcluster.client_core.results import Election as Election
+    from kcluster.client_core.results import Group as Group
+    from kcluster.client_core.results import GroupListing as GroupListing
+    from kcluster.client_core.results import GroupMember as GroupMember
+    from kcluster.client_core.results import GroupOffset as GroupOffset
+    from kcluster.client_core.results import LogDir as LogDir
+    from kcluster.client_core.results import NewTopic as NewTopic
+    from kcluster.client_core.results import Offset as Offset
+    from kcluster.client_core.results import OpenTransaction as OpenTransaction
+    from kcluster.client_core.results import Partition as Partition
+    from kcluster.client_core.results import PartitionReassignment as PartitionReassignment
+    from kcluster.client_core.results import ReplicaInfo as ReplicaInfo
+    from kcluster.client_core.results import ScramCredentialInfo as ScramCredentialInfo
+    from kcluster.client_core.results import Topic as Topic
+    from kcluster.client_core.results import TransactionDescription as TransactionDescription
+    from kcluster.client_core.results import TransactionListing as TransactionListing
+    from kcluster.client_core.security_operations import AclOperation as AclOperation
+    from kcluster.client_core.security_operations import AclPermissionType as AclPermissionType
+    from kcluster.client_core.security_operations import PatternType as PatternType
+    from kcluster.client_core.security_operations import ResourceType as ResourceType
+    from kcluster.client_core.share_consumer import ShareSettings as ShareSettings
+    from kcluster.client_core.share_records import Acknowledged as Acknowledged
+    from kcluster.client_core.share_records import Acquired as Acquired
+    from kcluster.client_core.share_records import AcquiredRecord as AcquiredRecord
+    from kcluster.client_core.share_records import Outcome as Outcome
+    from kcluster.errors import ApiError as ApiError
+    from kcluster.errors import ArgumentError as ArgumentError
+    from kcluster.errors import AuthenticationFailed as AuthenticationFailed
+    from kcluster.errors import CheckFailed as CheckFailed
+    from kcluster.errors import ErrorCode as ErrorCode
+    from kcluster.errors import InvalidInput as InvalidInput
+    from kcluster.errors import NotFound as NotFound
+    from kcluster.errors import NotRunning as NotRunning
+    from kcluster.errors import ProducerFailed as ProducerFailed
+    from kcluster.errors import ProducerFenced as ProducerFenced
+    from kcluster.errors import TimedOut as TimedOut
+    from kcluster.errors import TransactionAborted as TransactionAborted
+    from kcluster.errors import Unhealthy as Unhealthy
+    from kcluster.errors import UsageError as UsageError
+    from kcluster.wire.acl import Acl as Acl
+    from kcluster.wire.acl import AclFilter as AclFilter
+    from kcluster.wire.codec.message import Message as Message
+    from kcluster.wire.messages.share_acknowledge import AcknowledgeType as AcknowledgeType
+    from kcluster.wire.records.batches import Header as Header
+    from kcluster.wire.records.batches import Record as Record
+    from kcluster.wire.records.compression import Compression as Compression
 
 _NAMES: Final = {
     "client.admin": "Admin",
@@ -147,8 +153,8 @@ _NAMES: Final = {
     "client_core.share_consumer": "ShareSettings",
     "client_core.share_records": "Acknowledged Acquired AcquiredRecord Outcome",
     "errors": (
-        "ApiError ArgumentError AuthenticationFailed ErrorCode ProducerFailed ProducerFenced"
-        " TransactionAborted UsageError"
+        "ApiError ArgumentError AuthenticationFailed CheckFailed ErrorCode InvalidInput NotFound"
+        " NotRunning ProducerFailed ProducerFenced TimedOut TransactionAborted Unhealthy UsageError"
     ),
     "basics.model": "TopicPartition",
     "wire.acl": "Acl AclFilter",
@@ -162,6 +168,9 @@ _MODULES: Final = {name: f"kcluster.{at}" for at, names in _NAMES.items() for na
 """The module of each public name. A module is imported when one of its names is first used, so that
 a command that only needs `Admin` starts without loading the producer."""
 
+if not TYPE_CHECKING:  # Type checkers understand only a list that is written out.
+    __all__ = list(_MODULES)
+
 
 def __getattr__(name: str) -> Any:
     if name not in _MODULES:
@@ -172,4 +181,4 @@ def __getattr__(name: str) -> Any:
 
 
 def __dir__() -> list[str]:
-    return sorted(__all__)
+    return sorted(_MODULES)

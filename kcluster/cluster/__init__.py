@@ -35,19 +35,16 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any, Final
 
+# Type checkers take `import Name as Name` as an export. At run time, `_MODULES` has the exports.
 if TYPE_CHECKING:
-    from kcluster.cluster.asynchronous import AsyncCluster, AsyncTopic
-    from kcluster.cluster.cluster import Cluster
-    from kcluster.cluster.operations.reassigner import ReassignmentProgress
-    from kcluster.cluster.operations.reassignment_plan import Move
-    from kcluster.cluster.operations.restart import RestartedBroker
-    from kcluster.cluster.timeout import ClusterTimeout
-    from kcluster.cluster.topic import Topic
-
-__all__ = [
-    "AsyncCluster", "AsyncTopic", "Cluster", "ClusterTimeout", "Move", "ReassignmentProgress",
-    "RestartedBroker", "Topic",
-]  # fmt: skip
+    from kcluster.cluster.asynchronous import AsyncCluster as AsyncCluster
+    from kcluster.cluster.asynchronous import AsyncTopic as AsyncTopic
+    from kcluster.cluster.cluster import Cluster as Cluster
+    from kcluster.cluster.operations.reassigner import ReassignmentProgress as ReassignmentProgress
+    from kcluster.cluster.operations.reassignment_plan import Move as Move
+    from kcluster.cluster.operations.restart import RestartedBroker as RestartedBroker
+    from kcluster.cluster.timeout import ClusterTimeout as ClusterTimeout
+    from kcluster.cluster.topic import Topic as Topic
 
 _MODULES: Final = {
     "AsyncCluster": "kcluster.cluster.asynchronous",
@@ -62,6 +59,9 @@ _MODULES: Final = {
 """The module of each public name. A module is imported when one of its names is first used, so that
 a command that needs one of the `operations` does not load the Kafka clients."""
 
+if not TYPE_CHECKING:  # Type checkers understand only a list that is written out.
+    __all__ = list(_MODULES)
+
 
 def __getattr__(name: str) -> Any:
     if name not in _MODULES:
@@ -70,4 +70,4 @@ def __getattr__(name: str) -> Any:
 
 
 def __dir__() -> list[str]:
-    return __all__
+    return sorted(_MODULES)

@@ -94,6 +94,7 @@ def test_each_class_in_a_public_signature_or_result_is_exported() -> None:
 
 
 def test_type_checkers_see_the_same_exports() -> None:
-    [block] = [one for one in ast.parse(inspect.getsource(client)).body if isinstance(one, ast.If)]
-    imported = [alias.name for statement in block.body for alias in statement.names]
+    module = ast.parse(inspect.getsource(client))
+    block = next(one for one in module.body if isinstance(one, ast.If))
+    imported = [alias.asname for statement in block.body for alias in statement.names]
     assert sorted(imported) == sorted(EXPORTED) == sorted(client._MODULES)
