@@ -37,7 +37,9 @@ from kcluster.client_core.group_types import (
 from kcluster.client_core.offsets import (
     OFFSET_COMMIT_VERSION,
     OFFSET_FETCH_VERSION,
+    commit_request,
     fetch_request,
+    only_group,
 )
 from kcluster.client_core.operations import (
     EARLIEST,
@@ -246,16 +248,9 @@ def _fetch_singly(names: Mapping[int, list[str]]) -> Operation[dict[str, Fetched
             Ask(coordinator, each, OFFSET_FETCH_VERSION, LAST_TIMEOUT_MS) for each in requests
         ]
         for name, response in zip(some, responses, strict=True):
-            if response is not None and not (group := _only_group(response)).error_code:
+            if response is not None and not (group := only_group(response)).error_code:
                 found[name] = _partitions(group)
     return found
-
-
-def _only_group(
-    response: of.OffsetFetchResponse,
-) -> of.OffsetFetchResponse | of.OffsetFetchResponseGroup:
-    """The part for the group. Before version 8, that is the response itself."""
-    return response.groups[0] if response.groups else response
 
 
 def _partitions(group: of.OffsetFetchResponse | of.OffsetFetchResponseGroup) -> Fetched:
@@ -311,7 +306,7 @@ def _fetch(
     group: str, partitions: list[TopicPartition] | None, *, require_stable: bool
 ) -> Operation[tuple[int, Fetched]]:
     def code_of(response: of.OffsetFetchResponse) -> int:
-        part = _only_group(response)
+        part = only_group(response)
         codes = (each.error_code for each in _partitions(part).values())
         return part.error_code or next((code for code in codes if code in NOT_YET), 0)
 
@@ -319,7 +314,7 @@ def _fetch(
     response, _ = yield from at_coordinator(
         GROUPS, group, request, code_of, OFFSET_FETCH_VERSION, is_read_only=True
     )
-    part = _only_group(response)
+    part = only_group(response)
     return part.error_code, _partitions(part)
 
 
@@ -442,14 +437,7 @@ def commit(
 
         return (yield from share_operations.alter(group, offsets))
 
-    def part_for(tp: TopicPartition) -> oc.OffsetCommitRequestPartition:
-        text = (metadata or {}).get(tp, "")
-        return oc.OffsetCommitRequestPartition(tp.partition, offsets[tp], committed_metadata=text)
-
-    topics = per_topic(
-        offsets, lambda name, parts: oc.OffsetCommitRequestTopic(name, partitions=parts), part_for
-    )
-    request = oc.OffsetCommitRequest(group_id=group, topics=topics)
+    request = commit_request(group, offsets, metadata)
     response, _ = yield from at_coordinator(GROUPS, group, request, _first, OFFSET_COMMIT_VERSION)
     if share is None and _first(response) in OTHER_TYPE and (yield from _is_share_group(group)):
         return (yield from commit(group, offsets, share=True))

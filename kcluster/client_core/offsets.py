@@ -11,7 +11,7 @@ Bounds: one OffsetFetch and one OffsetCommit in flight, and one offset for each 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Final
 
@@ -143,33 +143,13 @@ class GroupOffsets:
             return False
         self._is_committing = True
         member = self._membership.member_id, self._membership.generation
-        topics = [
-            oc.OffsetCommitRequestTopic(
-                name=topic,
-                partitions=[self._committing(wanted, TopicPartition(topic, p)) for p in indexes],
-            )
-            for topic, indexes in by_topic(wanted).items()
-        ]
-        request = oc.OffsetCommitRequest(
-            group_id=self._coordination.key,
-            generation_id_or_member_epoch=self._membership.generation,
-            member_id=self._membership.member_id,
-            group_instance_id=self._membership.settings.instance_id,
-            topics=topics,
-        )
+        epochs = {tp: self.epochs[tp].before(at) for tp, at in wanted.items() if tp in self.epochs}
+        request = commit_request(self._coordination.key, wanted, leader_epochs=epochs)
+        request.member_id, request.generation_id_or_member_epoch = member
+        request.group_instance_id = self._membership.settings.instance_id
         done = partial(self._committed, wanted, member)
         self._coordination.ask(request, OFFSET_COMMIT_VERSION, done, now_ms=now_ms)
         return True
-
-    def _committing(
-        self, wanted: dict[TopicPartition, int], tp: TopicPartition
-    ) -> oc.OffsetCommitRequestPartition:
-        epochs, offset = self.epochs.get(tp), wanted[tp]
-        return oc.OffsetCommitRequestPartition(
-            partition_index=tp.partition,
-            committed_offset=offset,
-            committed_leader_epoch=-1 if epochs is None else epochs.before(offset),
-        )
 
     # --- responses
 
@@ -234,6 +214,26 @@ class GroupOffsets:
                 self._membership.refused(code, now_ms)
 
 
+def commit_request(
+    group: str,
+    offsets: Mapping[TopicPartition, int],
+    metadata: Mapping[TopicPartition, str] | None = None,
+    leader_epochs: Mapping[TopicPartition, int] | None = None,
+) -> oc.OffsetCommitRequest:
+    """Build an OffsetCommit request of a client that is not a member of the group."""
+    texts, epochs = metadata or {}, leader_epochs or {}
+
+    def part_for(tp: TopicPartition) -> oc.OffsetCommitRequestPartition:
+        epoch, text = epochs.get(tp, -1), texts.get(tp, "")
+        return oc.OffsetCommitRequestPartition(tp.partition, offsets[tp], epoch, text)
+
+    topics = []
+    for topic, indexes in by_topic(offsets).items():
+        parts = [part_for(TopicPartition(topic, index)) for index in indexes]
+        topics.append(oc.OffsetCommitRequestTopic(topic, partitions=parts))
+    return oc.OffsetCommitRequest(group_id=group, topics=topics)
+
+
 def fetch_request(
     group: str,
     partitions: Iterable[TopicPartition] | None,
@@ -256,6 +256,13 @@ def fetch_request(
     return request
 
 
+def only_group(
+    response: of.OffsetFetchResponse,
+) -> of.OffsetFetchResponse | of.OffsetFetchResponseGroup:
+    """Return the part for the group. Before version 8, that is the response itself."""
+    return response.groups[0] if response.groups else response
+
+
 def fetched(
     response: of.OffsetFetchResponse,
 ) -> tuple[
@@ -263,9 +270,7 @@ def fetched(
     list[tuple[TopicPartition, of.OffsetFetchResponsePartition | of.OffsetFetchResponsePartitions]],
 ]:
     """The error code and the partitions in an OffsetFetch response of any version."""
-    result: of.OffsetFetchResponse | of.OffsetFetchResponseGroup = response
-    if response.groups:
-        [result] = response.groups
+    result = only_group(response)
     return ErrorCode(result.error_code), [
         (TopicPartition(topic.name, partition.partition_index), partition)
         for topic in result.topics

@@ -16,7 +16,6 @@ from kcluster.client_core.list_offsets import LIST_OFFSETS_VERSION, list_offsets
 from kcluster.client_core.operations import per_topic
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import fetch, produce
-from kcluster.wire.messages import offset_commit as oc
 
 FETCH_WAIT_MS: Final = 500
 PRODUCE_MS: Final = 20_000
@@ -84,14 +83,8 @@ def _list_offsets_api(isolation_level: int) -> PartitionApi:
 
 
 def _commit(group: str, commits: Arguments, _ids: TopicIds) -> Message:
-    def part_for(tp: TopicPartition) -> oc.OffsetCommitRequestPartition:
-        offset, metadata = commits[tp]
-        return oc.OffsetCommitRequestPartition(tp.partition, offset, committed_metadata=metadata)
-
-    topics = per_topic(
-        commits, lambda name, parts: oc.OffsetCommitRequestTopic(name, partitions=parts), part_for
-    )
-    return oc.OffsetCommitRequest(group_id=group, topics=topics)
+    metadata = {tp: text for tp, (_, text) in commits.items()}
+    return offsets.commit_request(group, {tp: at for tp, (at, _) in commits.items()}, metadata)
 
 
 def _parts(response: Any) -> Parts:

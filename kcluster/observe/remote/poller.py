@@ -24,9 +24,6 @@ from kcluster.observe.remote.state import ClusterState
 QUICK_MS, SLOW_MS, TIMEOUT_MS_MAX = 3_000, 6_000, 30_000
 """The timeouts on the first and on the second connection. They double with each failure."""
 
-NO_DEADLINE_MS: Final = 1 << 60
-"""A query needs no deadline: each of its requests has a timeout, and none is repeated."""
-
 DOUBTED_POLLS: Final = 3
 """When brokers have denied their leaderships before so many polls, the broker that returns the
 metadata may be cut off from the controller, and another one is asked."""
@@ -205,7 +202,8 @@ class Rounds:
             self.exchange, broker, job.part.is_quick, min(timeout_ms, TIMEOUT_MS_MAX),
             partial(self._note_outcome, job),
         )  # fmt: skip
-        self.admin.start(self._run_query(job, channel), self.state.now_ms, NO_DEADLINE_MS)
+        # A query needs no deadline: each of its requests has a timeout, and none is repeated.
+        self.admin.start(self._run_query(job, channel), self.state.now_ms, timeout_ms=None)
         return True
 
     def _run_query(self, job: _Job, channel: Channel) -> Operation[None]:
