@@ -32,7 +32,7 @@ from kcluster.cluster.reset import topic_exists
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import UsageError
-from kcluster.pytest_plugin.login import security_of, settings_of
+from kcluster.pytest_plugin.authentication import security_of, settings_of
 from kcluster.supervisor_client.client_settings import ClientSettings
 
 BREAKS: Final = "the test breaks or inspects brokers"

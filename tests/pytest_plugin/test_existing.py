@@ -8,8 +8,8 @@ import pytest
 
 from kcluster.client import ClientSecurity
 from kcluster.errors import UsageError
+from kcluster.pytest_plugin.authentication import settings_of
 from kcluster.pytest_plugin.existing import ExistingKafka
-from kcluster.pytest_plugin.login import settings_of
 
 PEM = "-----BEGIN CERTIFICATE-----\n"
 KEY = f"-----BEGIN ENCRYPTED PRIVATE KEY-----\n{PEM}"
