@@ -6,6 +6,7 @@ import ast
 import re
 import subprocess
 import tomllib
+from collections import Counter
 from graphlib import TopologicalSorter
 from pathlib import Path
 
@@ -18,6 +19,12 @@ TOP_LEVEL = {
     "pyproject.toml", "kcluster", "README.md", "tests", "examples", "Makefile", "LICENSE",
     "requirements.lock", ".ci", ".github", ".gitignore", "docs",
 }  # fmt: skip
+
+MANY_FILES = {
+    "kcluster/core/broker", "kcluster/client_core",
+    "kcluster/cli/commands", "kcluster/core/broker/apis", "kcluster/wire/messages",
+}  # fmt: skip
+"""Two layered packages, and the folders with one file for each command or API."""
 
 NAMES_REFUSED = {"utils", "util", "common", "helpers", "helper", "manager", "service", "base"}
 
@@ -72,12 +79,40 @@ def sources(*rooms: str) -> list[Path]:
     return found
 
 
+def packages() -> set[str]:
+    """The packages and modules at the top of kcluster."""
+    tops = {path.relative_to(ROOT / "kcluster").parts[0] for path in sources()}
+    return {top.removesuffix(".py") for top in tops} - {"__init__"}
+
+
 def name(path: Path) -> str:
     return str(path.relative_to(ROOT))
 
 
 def test_the_top_level_holds_what_it_should_and_no_more() -> None:
     assert {path.relative_to(ROOT).parts[0] for path in tracked()} <= TOP_LEVEL
+
+
+def test_no_folder_of_the_package_is_crowded() -> None:
+    folders = Counter(name(path.parent) for path in sources())
+    assert len(packages()) <= 20
+    assert {folder for folder, files in folders.items() if files > 30} <= MANY_FILES
+
+
+def test_the_architecture_opens_with_all_packages_in_the_order_of_their_imports() -> None:
+    tree = (ROOT / "docs" / "architecture.md").read_text().split("```")[1]
+    listed = re.findall(r"^  (\w+)(?:/|\.py) ", tree, re.MULTILINE)
+    contract = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]
+    assert listed == re.findall(r"kcluster\.(\w+)", " ".join(contract["contracts"][0]["layers"]))
+    assert set(listed) == packages()
+
+
+def test_below_the_command_line_only_steps_that_users_write_run_it() -> None:
+    below = sources(*(path.name for path in ROOT.glob("kcluster/*/") if path.name != "cli"))
+    assert {name(path) for path in below if '"kcluster.cli.main"' in path.read_text()} == {
+        "kcluster/tools/chaos/scenarios/steps.py",
+        "kcluster/tools/learn/commands.py",
+    }
 
 
 def test_no_file_is_named_for_nothing() -> None:

@@ -5,7 +5,8 @@ nothing of kcluster until a test uses one of the fixtures. The files:
 
     clusters   starts clusters, shares one between tests, and ends them
     existing   ExistingKafka: a Kafka that the tests did not start, with `--kcluster-bootstrap`
-    login      what clients of other libraries need to authenticate there
+    authentication
+               what clients of other libraries need to authenticate there
     shared     SharedCluster: resets a cluster, and warns of clients that a test has not closed
     report     adds the state of the cluster to the report of a failed test
 """

@@ -50,7 +50,7 @@ def test_a_directory_is_held_by_one_supervisor_at_a_time(home: Path) -> None:
 def test_a_cluster_in_another_directory_is_found_by_its_name(tmp_path: Path) -> None:
     claimed(directory=tmp_path / "elsewhere").release()
     assert w.locate("dev") == tmp_path / "elsewhere"
-    assert w.list_clusters() == [("dev", tmp_path / "elsewhere")]
+    assert find.list_clusters() == [("dev", tmp_path / "elsewhere")]
     Workdir.claim("dev").release()  # and needs no --dir the next time
 
 
@@ -59,7 +59,7 @@ def test_a_home_may_be_relative(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setenv("KCLUSTER_HOME", "here")
     assert interpreter.environment()["KCLUSTER_HOME"] == str(tmp_path / "here")
     claimed().release()
-    assert w.list_clusters() == [("dev", tmp_path / "here" / "dev")]
+    assert find.list_clusters() == [("dev", tmp_path / "here" / "dev")]
 
 
 def test_a_link_may_be_deleted_while_it_is_read(
@@ -217,7 +217,7 @@ def test_purge_deletes_only_files_of_the_cluster(tmp_path: Path) -> None:
     (tmp_path / "data" / "notes.txt").touch()
     made.purge()
     assert [entry.name for entry in (tmp_path / "data").iterdir()] == ["notes.txt"]
-    assert w.list_clusters() == []
+    assert find.list_clusters() == []
 
 
 def test_the_id_of_a_removed_broker_is_not_used_again() -> None:
@@ -412,9 +412,9 @@ def test_a_cluster_in_another_directory_needs_no_data_home(unwritable_home: Path
     directory = unwritable_home / "elsewhere"
     claimed(directory=directory).release()
     assert w.locate("dev") == directory
-    assert w.list_clusters() == [("dev", directory)]
+    assert find.list_clusters() == [("dev", directory)]
     Workdir.claim("dev").purge()
-    assert w.list_clusters() == []
+    assert find.list_clusters() == []
     ephemeral = claimed(is_ephemeral=True)
     assert w.locate("dev") == ephemeral.directory
     ephemeral.release()
@@ -433,4 +433,4 @@ def test_links_in_a_directory_that_others_can_write_are_not_followed(unwritable_
     assert spare is not None
     spare.chmod(0o777)
     assert find.spare_home() is None
-    assert w.list_clusters() == []
+    assert find.list_clusters() == []
