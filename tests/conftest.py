@@ -13,7 +13,7 @@ import gc
 import os
 import signal
 import sys
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
@@ -88,3 +88,15 @@ def _librdkafka_clients() -> int:
         with contextlib.suppress(OSError):  # The thread has just ended.
             count += file.read_text() == "rdk:main\n"
     return count
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Keep the garbage collector away from the modules and tests that pytest collects. They live
+    until the end, and each full collection would walk through all of them."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
