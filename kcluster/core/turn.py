@@ -346,7 +346,7 @@ class Files(Protocol):
     def volume(self) -> Volume: ...
 
 
-class World(Files, Protocol):
+class World(Protocol):
     """Everything outside of a core. Real processes use pwritev, ZeroMQ and sendfile; the simulator
     and the tests keep all in memory."""
 

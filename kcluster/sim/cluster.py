@@ -298,13 +298,6 @@ class SimCluster:
         self.note_fault(f"cut {label(source)} -> {label(target)}")
         self.network.cuts.add((source, target))
 
-    def isolate(self, id: int) -> None:
-        """Cut a process off from all others, in both directions."""
-        for other in self.processes:
-            if other != id:
-                self.cut(id, other)
-                self.cut(other, id)
-
     def heal(self) -> None:
         """End all faults of the network."""
         self.note_fault("heal")

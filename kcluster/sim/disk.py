@@ -86,8 +86,6 @@ class SimDisk:
         full disk does the same."""
         self.failures = 0
         """How many operations failed because of `fail_kind`."""
-        self.broken: int = 0
-        """The errno with which every write fails, as on a broken device; 0 for none."""
         self.capacity_bytes = capacity_bytes
         """Writes beyond this size fail with ENOSPC; -1 for no limit."""
 
@@ -186,8 +184,6 @@ class SimDisk:
         return 0
 
     def _failure(self, path: str, kind: Operation | None) -> int:
-        if self.broken:
-            return self.broken
         if kind is not None and kind in self.fail_kind:
             self.failures += 1
             return self.fail_kind.pop(kind)
@@ -285,7 +281,6 @@ class SimDisk:
     def mend(self) -> None:
         """Remove all faults."""
         self.capacity_bytes = -1
-        self.broken = 0
         self._cancel_next_failures()
 
     def _cancel_next_failures(self) -> None:

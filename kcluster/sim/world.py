@@ -29,7 +29,6 @@ from kcluster.core.turn import (
     Sync,
     Synced,
     Timer,
-    Volume,
 )
 from kcluster.sim.disk import SimDisk, Syncing
 from kcluster.sim.network import Frames, Network
@@ -38,9 +37,6 @@ from kcluster.wire.bus import servers as bus
 
 WALL_START_MS = 1_750_000_000_000
 """The wall time at the start of every simulation, in ms since the epoch."""
-
-
-Names = list[str]
 
 
 class Killed(BaseException):
@@ -92,20 +88,6 @@ class SimWorld:
     """The value of `operations` at which the process is killed; -1 for never."""
     _syncing: dict[str, deque[Sync]] = field(default_factory=dict)
     _scribble: deque[memoryview] = field(default_factory=deque)
-
-    # --- Files ----------------------------------------------------------------------------
-
-    def read(self, path: str, position: int, size: int) -> bytes:
-        return self.disk.read(path, position, size)
-
-    def size(self, path: str) -> int:
-        return self.disk.size(path)
-
-    def list(self, directory: str) -> Names:
-        return self.disk.list(directory)
-
-    def volume(self) -> Volume:
-        return self.disk.volume()
 
     # --- World ----------------------------------------------------------------------------
 

@@ -82,7 +82,6 @@ class LogState:
         """Leader epoch of the last batch; -1 when the log is empty."""
         self.failure = ""
         """Why the log accepts no more appends; empty while it does."""
-        self.failed_errno = 0
         self.is_damaged = False  # it has lost records, so the next start checks every batch
         self.has_lost_start = False  # the first segments are missing, and the reason is unknown
         self.repairs: list[str] = []  # what recovery has repaired, for the user
@@ -116,12 +115,11 @@ class LogState:
         assert offset <= self.log_end_offset, (self, offset)
         self.high_watermark = offset
 
-    def fail(self, failure: str, errno: int = 0, *, is_damage: bool = False) -> None:
+    def fail(self, failure: str, *, is_damage: bool = False) -> None:
         """Accept no more appends."""
         self.is_damaged |= is_damage
         if not self.failure:
             self.failure = f"{self.tp}: {failure}"
-            self.failed_errno = errno
         self.syncs.forget_targets()
 
     def forget_staged(self, segment: Segment, *, is_emptied: bool = False) -> None:

@@ -240,7 +240,7 @@ class PartitionLog(LogState):
             later.append.buffers.clear()
             later.append.size = later.append.position = 0
         staged.clear()
-        self.fail(f"write to {append.path}: {errno_name(errno)}", errno)
+        self.fail(f"write to {append.path}: {errno_name(errno)}")
         truncation.undo_staged(self, turn)
 
     # --- leader epochs --------------------------------------------------------------------

@@ -121,7 +121,7 @@ class Syncs:
         is_own = event.token > self._first_token
         if event.errno and is_own and any(segment.path == event.path for segment in log.chain):
             why = f"sync of {event.path}: {errno_name(event.errno)}"
-            log.fail(why, event.errno, is_damage=True)
+            log.fail(why, is_damage=True)
         if target is not None and not event.errno:
             target.segment.synced_end = max(target.segment.synced_end, target.end_offset)
             self.count_from(self.flushed_end)

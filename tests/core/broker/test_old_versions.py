@@ -52,7 +52,7 @@ def list_offsets(timestamp: int) -> ListOffsetsRequest:
 def test_older_clients_get_not_leader_instead_of_a_storage_error() -> None:
     """kafka-python 2.0 uses Fetch version 4, and waits forever after KAFKA_STORAGE_ERROR."""
     stage = alone()
-    stage[1].log.fail("the disk is gone", 5)
+    stage[1].log.fail("the disk is gone")
     stage[1].replica.offline = "the disk is gone"
     for version in versions(1):
         request = fetch(0)

@@ -710,7 +710,7 @@ def test_a_log_whose_disk_failed_before_the_broker_is_a_member_is_reported_as_of
     stage = Stage(1)
     stage.create([1])
     write(stage, 1, b"a")
-    stage[1].log.fail("sync: EIO", 5)
+    stage[1].log.fail("sync: EIO")
     stage[1].core.pending_work.mark_dirty(stage[1].replica)
     stage[1].hears(
         COORDINATOR, bus.HeartbeatReply(stage[1].core.epoch, 1, True, unknown_epoch=True)

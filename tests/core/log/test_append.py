@@ -136,7 +136,7 @@ def test_a_failed_write_removes_all_unwritten_batches() -> None:
     bench.refuse_next_write()
     bench.commit()
     log = bench.log
-    assert log.failed_errno == errnos.ENOSPC
+    assert log.failure.endswith("ENOSPC")
     assert (log.written_end, log.log_end_offset, log.last_epoch) == (1, 1, 0)
     assert log.segments() == [(0, len(before))]
     assert [b[0] for b in log.producers.view()[5][1]] == [0]

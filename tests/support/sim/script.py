@@ -187,7 +187,11 @@ class Script:
         self.cluster.cut(_id(words[0]), _id(words[2]))
 
     def do_isolate(self, words: list[str]) -> None:
-        self.cluster.isolate(_id(words[0]))
+        id = _id(words[0])
+        for other in self.cluster.processes:
+            if other != id:
+                self.cluster.cut(id, other)
+                self.cluster.cut(other, id)
 
     def do_heal(self, words: list[str]) -> None:
         self.cluster.network.cuts.clear()

@@ -121,9 +121,7 @@ class Swap:
             self._tokens.clear()
             self.stage = Stage.FAILED
         elif event.errno:
-            self._log.fail(
-                f"sync of {event.path}: {errno_name(event.errno)}", event.errno, is_damage=True
-            )
+            self._log.fail(f"sync of {event.path}: {errno_name(event.errno)}", is_damage=True)
         elif not self._tokens and self.stage is Stage.PREPARING:
             self.stage = Stage.READY
         elif not self._tokens and self.stage is Stage.FINISHING:
