@@ -25,6 +25,7 @@ from kcluster.core import traces
 from kcluster.core.broker.admission import Admission, LargeDue
 from kcluster.core.broker.bus_requests import BusRequests
 from kcluster.core.broker.checkpoints import CLEAN_SHUTDOWN, Checkpoints
+from kcluster.core.broker.compactions import Compactions
 from kcluster.core.broker.connections import Connections
 from kcluster.core.broker.context import BrokerContext
 from kcluster.core.broker.controller_channel import ControllerChannel, HeartbeatDue, RegisterDue
@@ -170,8 +171,8 @@ class BrokerCore:
         self.admission = Admission(self.context, stopwatch)
         self.status = Status(state, self.replica_set, self.connections, traffic, self.transactions)
         self.upkeep = Upkeep(
-            self.context, self.replica_set, self.checkpoints, self.roles, self.outgoing,
-            self.incoming, self.channel,
+            state, self.context, self.replica_set, self.checkpoints, self.roles, self.outgoing,
+            self.incoming, self.channel, Compactions(state, pending_work, self.checkpoints),
         )  # fmt: skip
         self.shutdown = Shutdown(state, self.checkpoints, self.roles, self.channel)
         self.metadata = MetadataUpdates(

@@ -13,6 +13,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+import msgspec
+
 from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.shard import Phase
 from kcluster.core.turn import Turn
@@ -26,23 +28,18 @@ Retain = Callable[[list[TopicPartition], Turn], list[TopicPartition]]
 """Deletes old segments of some of these logs, and returns the others."""
 
 
-class ClockJump:
-    def __init__(
-        self,
-        context: BrokerContext,
-        compactions: Compactions,
-        retain: Retain,
-        expire_producers: Callable[[Turn], None],
-    ) -> None:
-        self._context = context
-        self._compactions = compactions
-        self._retain = retain
-        self._expire_producers = expire_producers
-        self._logs = list(context.state.replicas)
-        self._expired: dict[Shard, int] = {}
-        """For each shard of groups, the end of its log when its offsets had expired."""
-        self._idle_checks = -1
-        """`Compactions.idle_checks` when compaction was requested."""
+class ClockJump(msgspec.Struct, eq=False, dict=True):
+    _context: BrokerContext
+    _compactions: Compactions
+    _retain: Retain
+    _expire_producers: Callable[[Turn], None]
+    _expired: dict[Shard, int] = {}
+    """For each shard of groups, the end of its log when its offsets had expired."""
+    _idle_checks: int = -1
+    """`Compactions.idle_checks` when compaction was requested."""
+
+    def __post_init__(self) -> None:
+        self._logs = list(self._context.state.replicas)
         self._steps: list[Callable[[Turn], bool]] = [
             self._load_shards, self._abort_transactions, self._expire_ids, self._expire_offsets,
             self._commit_expiry, self._delete_segments, self._tell_followers, self._compact,

@@ -56,34 +56,28 @@ class RegisterDue(Timer, msgspec.Struct):
     pass
 
 
-class ControllerChannel:
-    def __init__(
-        self,
-        state: BrokerState,
-        identity: Register,
-        heartbeat_ms: int,
-        log_ends: Callable[[], list[LogEnd]],
-    ) -> None:
-        """`identity` is the message that registers the broker, without its log ends, which
-        `log_ends` returns."""
-        self._state = state
-        self._identity = identity
-        self.restart = identity.restart
-        self._heartbeat_ms = heartbeat_ms
-        self._log_ends = log_ends
-        self.is_fenced = True
-        """Whether the broker was fenced in the last response to a heartbeat."""
-        self.wants_shutdown = False
-        self.may_shut_down = False
-        self._nonce = 0
-        """The number of the last heartbeat."""
-        self._asked_nonce = 0
-        """The first heartbeat whose response ends `BrokerState.awaits_confirmation`."""
-        self._proposals: dict[int, list[tuple[Replica, LeaderState, Proposal]]] = {}
-        self._request = state.first_number
-        self._is_registering = False
-        self._failed: set[tuple[bytes, int]] = set()
-        """Offline partitions that this broker still leads, or of whose ISR it is a member."""
+class ControllerChannel(msgspec.Struct, eq=False, dict=True):
+    _state: BrokerState
+    _identity: Register
+    """The message that registers the broker, without its log ends, which `_log_ends` returns."""
+    _heartbeat_ms: int
+    _log_ends: Callable[[], list[LogEnd]]
+    is_fenced: bool = True
+    """Whether the broker was fenced in the last response to a heartbeat."""
+    wants_shutdown: bool = False
+    may_shut_down: bool = False
+    _nonce: int = 0
+    """The number of the last heartbeat."""
+    _asked_nonce: int = 0
+    """The first heartbeat whose response ends `BrokerState.awaits_confirmation`."""
+    _proposals: dict[int, list[tuple[Replica, LeaderState, Proposal]]] = {}
+    _is_registering: bool = False
+    _failed: set[tuple[bytes, int]] = set()
+    """Offline partitions that this broker still leads, or of whose ISR it is a member."""
+
+    def __post_init__(self) -> None:
+        self.restart = self._identity.restart
+        self._request = self._state.first_number
 
     # --- registration ---------------------------------------------------------------------
 

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.controller_channel import ControllerChannel
     from kcluster.core.broker.replicas import Replicas
     from kcluster.core.broker.roles import Roles
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.replication.follower import IncomingStreams
     from kcluster.core.replication.streams import OutgoingStreams
 
@@ -107,29 +108,21 @@ class RecoveryPointsDue(Timer, msgspec.Struct):
     pass
 
 
-class Upkeep:
-    def __init__(
-        self,
-        context: BrokerContext,
-        replica_set: Replicas,
-        checkpoints: Checkpoints,
-        roles: Roles,
-        outgoing: OutgoingStreams,
-        incoming: IncomingStreams,
-        channel: ControllerChannel,
-    ) -> None:
-        self._state = context.state
-        self._context = context
-        self._replica_set = replica_set
-        self._checkpoints = checkpoints
-        self._roles = roles
-        self._outgoing = outgoing
-        self._incoming = incoming
-        self._channel = channel
-        self._is_flush_armed = False
-        self._has_checked_producers = False
-        self._due: ClockJumpDue | None = None
-        self.compactions = Compactions(context.state, context.pending_work, checkpoints)
+class Upkeep(msgspec.Struct, eq=False, dict=True):
+    _state: BrokerState
+    _context: BrokerContext
+    _replica_set: Replicas
+    _checkpoints: Checkpoints
+    _roles: Roles
+    _outgoing: OutgoingStreams
+    _incoming: IncomingStreams
+    _channel: ControllerChannel
+    compactions: Compactions
+    _is_flush_armed: bool = False
+    _has_checked_producers: bool = False
+    _due: ClockJumpDue | None = None
+
+    def __post_init__(self) -> None:
         self.events: dict[type[Any], Callable[[Any, Turn], None]] = {
             ProbeDue: self._probe,
             LagDue: self._shrink_isrs,

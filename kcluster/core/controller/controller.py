@@ -21,6 +21,8 @@ import base64
 from collections.abc import Callable, Sequence
 from random import Random
 
+import msgspec
+
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.config import Settings
 from kcluster.core.controller.apis import decide_request
@@ -77,13 +79,10 @@ class StartTimer(Timer):
     """Stop waiting for the expected brokers and elect leaders."""
 
 
-class RebalanceTimer(Timer):
+class RebalanceTimer(Timer, msgspec.Struct, eq=False):
     """Make preferred leaders the leaders again. A periodic timer starts the next one."""
 
-    __slots__ = ("is_periodic",)
-
-    def __init__(self, is_periodic: bool) -> None:
-        self.is_periodic = is_periodic
+    is_periodic: bool
 
 
 class ControllerCore:

@@ -12,30 +12,28 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import msgspec
+
 from kcluster.world.disk import RealDisk
 
 REPORT_S = 0.25
 """The time before the first message and between messages. Most starts are faster than that."""
 
 
-class RecoveryProgress:
-    """The progress of one start. `report` is called with the bytes of segments that are recovered,
-    and the bytes of all segments."""
+class RecoveryProgress(msgspec.Struct, eq=False, dict=True):
+    """The progress of one start."""
 
-    def __init__(
-        self,
-        directory: Path,
-        report: Callable[[int, int], None],
-        clock: Callable[[], float] = time.monotonic,
-    ) -> None:
-        self._directory = directory
-        self._report = report
-        self._clock = clock
-        self._next_s = clock() + REPORT_S
-        self._begins: dict[str, int] = {}
-        """By path of a segment: the number of bytes in all segments before it."""
-        self._total = 0
-        self._done = 0
+    _directory: Path
+    _report: Callable[[int, int], None]
+    """Called with the bytes of segments that are recovered, and the bytes of all segments."""
+    _clock: Callable[[], float] = time.monotonic
+    _begins: dict[str, int] = {}
+    """By path of a segment: the number of bytes in all segments before it."""
+    _total: int = 0
+    _done: int = 0
+
+    def __post_init__(self) -> None:
+        self._next_s = self._clock() + REPORT_S
 
     def reads(self, path: str, position: int, size: int) -> None:
         now = self._clock()

@@ -12,6 +12,8 @@ from __future__ import annotations
 
 import asyncio
 
+import msgspec
+
 from kcluster.processes.supervisor.commands import Commands
 from kcluster.processes.supervisor.control_server import ControlServer
 from kcluster.processes.supervisor.supervisor import Supervisor
@@ -21,22 +23,18 @@ from kcluster.world.bus import is_bound
 LOOK_S = 1.0
 
 
-class DeletionWatch:
-    def __init__(
-        self,
-        supervisor: Supervisor,
-        commands: Commands,
-        control: ControlServer,
-        loop: asyncio.AbstractEventLoop,
-    ) -> None:
-        self._supervisor = supervisor
-        self._commands = commands
-        self._control = control
-        self._loop = loop
-        self._was_in_place = self._was_reachable = True
-        self.problem: Refused | None = None
-        """Why this class has stopped the cluster; None when it has not."""
-        self._handle = loop.call_later(LOOK_S, self._check)
+class DeletionWatch(msgspec.Struct, eq=False, dict=True):
+    _supervisor: Supervisor
+    _commands: Commands
+    _control: ControlServer
+    _loop: asyncio.AbstractEventLoop
+    _was_in_place: bool = True
+    _was_reachable: bool = True
+    problem: Refused | None = None
+    """Why this class has stopped the cluster; None when it has not."""
+
+    def __post_init__(self) -> None:
+        self._handle = self._loop.call_later(LOOK_S, self._check)
 
     def close(self) -> None:
         self._handle.cancel()

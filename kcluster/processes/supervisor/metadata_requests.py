@@ -8,6 +8,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 
+import msgspec
+
 from kcluster.basics.model import NO_LEADER
 from kcluster.core.metadata import records
 from kcluster.core.metadata.image import ClusterImage
@@ -21,16 +23,13 @@ RETRY_MS = 1_000
 LED_POLL_MS = 5
 
 
-class MetadataRequests:
-    def __init__(
-        self, send: Callable[[DescribeImage], None], loop: asyncio.AbstractEventLoop
-    ) -> None:
-        """`send` sends a request to the coordinator. It may get lost."""
-        self._send = send
-        self._loop = loop
-        self._requests = 0
-        self._images: dict[int, asyncio.Future[list[records.Record]]] = {}
-        """The images that are awaited, by the number of their request."""
+class MetadataRequests(msgspec.Struct, eq=False):
+    _send: Callable[[DescribeImage], None]
+    """Sends a request to the coordinator. It may get lost."""
+    _loop: asyncio.AbstractEventLoop
+    _requests: int = 0
+    _images: dict[int, asyncio.Future[list[records.Record]]] = {}
+    """The images that are awaited, by the number of their request."""
 
     def receive_image(self, request: int, payload: Sequence[Buffer]) -> None:
         response = self._images.pop(request, None)

@@ -403,18 +403,15 @@ def _start_refusal(failed: StartFailed, workdir: Workdir) -> c.Refused:
     return c.Refused(f"{name} did not start", why, f"less {path}")
 
 
-class _StopRequests:
+class _StopRequests(msgspec.Struct, eq=False):
     """Stops the cluster on a signal. In the foreground, also when the starter says so or ends."""
 
-    def __init__(
-        self, supervisor: Supervisor, commands: Commands, loop: asyncio.AbstractEventLoop
-    ) -> None:
-        self._supervisor = supervisor
-        self._commands = commands
-        self._loop = loop
-        self._requests = 0
-        self._unread = b""
-        self.starting: asyncio.Future[None] | None = None
+    _supervisor: Supervisor
+    _commands: Commands
+    _loop: asyncio.AbstractEventLoop
+    _requests: int = 0
+    _unread: bytes = b""
+    starting: asyncio.Future[None] | None = None
 
     def listen(self, *, in_foreground: bool) -> None:
         for number in (signal.SIGTERM, signal.SIGINT):

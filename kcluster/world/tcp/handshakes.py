@@ -87,22 +87,19 @@ class Certificates:
         return context
 
 
-class Handshake:
+class Handshake(msgspec.Struct, eq=False):
     """A connection whose handshake is not complete."""
 
-    __slots__ = ("incoming", "is_queued", "origin", "outgoing", "received", "since", "sock", "tls")
-
-    def __init__(self, sock: socket.socket, origin: Origin, since: float) -> None:
-        self.sock = sock
-        self.origin = origin
-        self.since = since
-        self.tls: ssl.SSLObject | None = None
-        """None until the client has sent something."""
-        self.incoming = ssl.MemoryBIO()
-        self.outgoing = ssl.MemoryBIO()
-        self.received = 0
-        """How many bytes the client has sent."""
-        self.is_queued = False
+    sock: socket.socket
+    origin: Origin
+    since: float
+    tls: ssl.SSLObject | None = None
+    """None until the client has sent something."""
+    incoming: ssl.MemoryBIO = msgspec.field(default_factory=ssl.MemoryBIO)
+    outgoing: ssl.MemoryBIO = msgspec.field(default_factory=ssl.MemoryBIO)
+    received: int = 0
+    """How many bytes the client has sent."""
+    is_queued: bool = False
 
 
 class Handshakes(msgspec.Struct, eq=False):

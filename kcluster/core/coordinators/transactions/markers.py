@@ -14,6 +14,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+import msgspec
+
 from kcluster.basics.model import NO_LEADER, TopicPartition, by_topic
 from kcluster.core.coordinators.transactions.transaction import State, Transaction
 from kcluster.core.metadata.image import ClusterImage
@@ -52,30 +54,24 @@ class Decided:
         """The partitions in requests that have no response yet."""
 
 
-class Markers:
-    def __init__(
-        self,
-        coordinator_epoch: int,
-        image: Callable[[], ClusterImage],
-        send: Send,
-        complete: Callable[[Turn, str, Transaction], None],
-        deadlines: Deadlines,
-    ) -> None:
-        """`complete(turn, id, transaction)` is called when all partitions have their marker. When
-        it raises ApiError, it is called again later."""
-        self._coordinator_epoch = coordinator_epoch
-        self._image = image
-        self._send = send
-        self._complete = complete
-        self._deadlines = deadlines
-        self._decided: dict[str, Decided] = {}
-        """By transactional id."""
-        self._due: dict[Decided, None] = {}
-        self._later: dict[Decided, None] = {}
-        """These wait for the next attempt."""
+class Markers(msgspec.Struct, eq=False, dict=True):
+    _coordinator_epoch: int
+    _image: Callable[[], ClusterImage]
+    _send: Send
+    _complete: Callable[[Turn, str, Transaction], None]
+    """`_complete(turn, id, transaction)` is called when all partitions have their marker. When it
+    raises ApiError, it is called again later."""
+    _deadlines: Deadlines
+    _decided: dict[str, Decided] = {}
+    """By transactional id."""
+    _due: dict[Decided, None] = {}
+    _later: dict[Decided, None] = {}
+    """These wait for the next attempt."""
+    _requests: int = 0
+    _is_closed: bool = False
+
+    def __post_init__(self) -> None:
         self._retry = Later(self.retry)
-        self._requests = 0
-        self._is_closed = False
 
     def write(self, turn: Turn, id: str, transaction: Transaction) -> None:
         """Write the markers of a transaction whose outcome is committed to this shard's log."""
