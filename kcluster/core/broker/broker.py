@@ -67,11 +67,9 @@ from kcluster.core.turn import (
     Files,
     Received,
     Rename,
-    Replace,
     Request,
     StoodStill,
     Synced,
-    Truncate,
     Turn,
 )
 from kcluster.core.watchers import WatchersDue
@@ -392,23 +390,16 @@ class BrokerCore:
 
     def disk_failed(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
         """A disk operation other than an append failed. Take the log that it belongs to offline."""
-        match operation:
-            case Rename(source, _):
-                path = source
-            case Replace(path, _, _) | Truncate(path, _) | Delete(path):
-                pass
-            case _:
-                path = operation.path
+        path = operation.source if isinstance(operation, Rename) else operation.path
+        cause = f"{errno_name(errno)} on {path}"
         replica = self.replica_set.of_path(path)
         if replica is not None:
-            self.roles.take_offline(replica, turn, f"{errno_name(errno)} on {path}")
+            self.roles.take_offline(replica, turn, cause)
         else:
-            turn.trace(traces.Warned(f"{errno_name(errno)} on {path}"))
+            turn.trace(traces.Warned(cause))
         for tp in self.checkpoints.failed(path):
             if tp in self.state.replicas:
-                self.roles.take_offline(
-                    self.state.replicas[tp], turn, f"{errno_name(errno)} on {path}"
-                )
+                self.roles.take_offline(self.state.replicas[tp], turn, cause)
 
     # --- clients --------------------------------------------------------------------------
 

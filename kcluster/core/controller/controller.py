@@ -18,7 +18,8 @@ decisions, and `outbox.py` sends the results.
 from __future__ import annotations
 
 import base64
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from random import Random
 
 import msgspec
@@ -190,20 +191,26 @@ class ControllerCore:
         self.brokers = Brokers(self.image, self.partitions, self.settings, self.expected_brokers)
         self.brokers.give_sessions(turn.now_ms, self.log.end_offset)
         self.outbox = Outbox(self.log, self.image, self.brokers)
-        decision = self._decide(turn)
-        if not self.image.cluster_id or self._wanted_id not in ("", self.image.cluster_id):
-            id = base64.urlsafe_b64encode(self.random.randbytes(16)).rstrip(b"=").decode()
-            decision.add(r.ClusterCreated(self._wanted_id or id))
-        if self.first_users is not None:
-            for record in self.first_users(self.image):
-                decision.add(record)
-        self._commit(turn, decision)
+        with self._deciding(turn) as decision:
+            if not self.image.cluster_id or self._wanted_id not in ("", self.image.cluster_id):
+                id = base64.urlsafe_b64encode(self.random.randbytes(16)).rstrip(b"=").decode()
+                decision.add(r.ClusterCreated(self._wanted_id or id))
+            if self.first_users is not None:
+                for record in self.first_users(self.image):
+                    decision.add(record)
         self._schedule_rebalance(turn)
 
     def _apply_dynamic_settings(self) -> None:
         self.settings.dynamic = dict(self.image.overrides(BROKER_RESOURCE, ""))
 
     # --- decide and commit --------------------------------------------------------------------
+
+    @contextmanager
+    def _deciding(self, turn: Turn) -> Iterator[Decision]:
+        """A new decision, which is appended to the log when the block ends without an exception."""
+        decision = self._decide(turn)
+        yield decision
+        self._commit(turn, decision)
 
     def _decide(self, turn: Turn) -> Decision:
         return Decision(self.image, turn, self.log.end_offset)
@@ -272,9 +279,8 @@ class ControllerCore:
         if reason:
             self.outbox.respond(event.source, bus.RegisterRefused(incarnation, reason))
             return
-        decision = self._decide(turn)
-        self.brokers.register(decision, message)
-        self._commit(turn, decision)
+        with self._deciding(turn) as decision:
+            self.brokers.register(decision, message)
         session = self.brokers.sessions[message.broker_id]
         self.outbox.respond(event.source, bus.Registered(incarnation, session.broker_epoch, -1))
         self._heard_from_broker(turn)
@@ -294,9 +300,8 @@ class ControllerCore:
             )
             self.outbox.respond(event.source, reply)
             return
-        decision = self._decide(turn)
-        self.brokers.heartbeat(decision, session, message)
-        self._commit(turn, decision)
+        with self._deciding(turn) as decision:
+            self.brokers.heartbeat(decision, session, message)
         must_report = session.broker_id in self.partitions.unreported() and self.image.is_alive(
             session.broker_id
         )
@@ -335,9 +340,8 @@ class ControllerCore:
         if message.request <= session.last_alter:
             return
         session.last_alter = message.request
-        decision = self._decide(turn)
-        outcomes = self.partitions.alter(decision, event.source, message.changes)
-        self._commit(turn, decision)
+        with self._deciding(turn) as decision:
+            outcomes = self.partitions.alter(decision, event.source, message.changes)
         self.outbox.respond(event.source, bus.PartitionAltered(message.request, outcomes))
         if self.partitions.returned:
             outage_ms = max(map(self.brokers.outage_ms, self.partitions.returned))
@@ -352,9 +356,8 @@ class ControllerCore:
             self.outbox.respond(event.source, stale)
             return
         first = self.image.next_producer_id
-        decision = self._decide(turn)
-        decision.add(r.ProducerIdsAllocated(first + r.PRODUCER_ID_BLOCK))
-        self._commit(turn, decision)
+        with self._deciding(turn) as decision:
+            decision.add(r.ProducerIdsAllocated(first + r.PRODUCER_ID_BLOCK))
         self.outbox.respond(
             event.source, bus.ProducerIdBlock(message.request, first, r.PRODUCER_ID_BLOCK)
         )
@@ -406,23 +409,20 @@ class ControllerCore:
         session = self.brokers.session(event.source, event.source_epoch, message.broker_epoch)
         if session is None or self.is_frozen:
             return
-        decision = self._decide(turn)
-        self.partitions.log_dir_failed(decision, event.source, message.partitions)
-        self._commit(turn, decision)
+        with self._deciding(turn) as decision:
+            self.partitions.log_dir_failed(decision, event.source, message.partitions)
 
     def _died(self, message: bus.Died, turn: Turn) -> None:
         if self.is_frozen:
             return
-        decision = self._decide(turn)
-        self.brokers.died(decision, message.id, message.incarnation)
-        self._commit(turn, decision)
+        with self._deciding(turn) as decision:
+            self.brokers.died(decision, message.id, message.incarnation)
 
     def _announced(self, message: bus.Announce, turn: Turn) -> None:
         if self.is_frozen:
             return
-        decision = self._decide(turn)
-        self.brokers.announced(decision, message.processes)
-        self._commit(turn, decision)
+        with self._deciding(turn) as decision:
+            self.brokers.announced(decision, message.processes)
         if any(session.is_confirmed for session in self.brokers.sessions.values()):
             self._heard_from_broker(turn)
 
@@ -430,10 +430,9 @@ class ControllerCore:
         """The controller itself keeps the real time, because nothing that it does depends on it."""
         by_ms = message.ahead_ms - self.image.clock.ahead_ms
         if by_ms > 0:
-            decision = self._decide(turn)
-            decision.add(r.ClockAdvanced(turn.real_ms, by_ms))
-            decision.trace(ClockAdvanced(by_ms, message.ahead_ms))
-            self._commit(turn, decision)
+            with self._deciding(turn) as decision:
+                decision.add(r.ClockAdvanced(turn.real_ms, by_ms))
+                decision.trace(ClockAdvanced(by_ms, message.ahead_ms))
         self.outbox.respond(event.source, ClockMoved(message.number, self.image.clock.ahead_ms))
 
     # --- time -----------------------------------------------------------------------------------
@@ -451,16 +450,14 @@ class ControllerCore:
 
     def _end_start(self, turn: Turn) -> None:
         if self.partitions.is_starting and not self.is_frozen:
-            decision = self._decide(turn)
-            self.brokers.end_start(decision)
-            self._commit(turn, decision)
+            with self._deciding(turn) as decision:
+                self.brokers.end_start(decision)
 
     def _expire(self, turn: Turn) -> None:
         if self.is_frozen:
             return
-        decision = self._decide(turn)
-        self.brokers.expire(decision)
-        self._commit(turn, decision)
+        with self._deciding(turn) as decision:
+            self.brokers.expire(decision)
 
     def _arm_session_timer(self, turn: Turn) -> None:
         deadline = self.brokers.next_deadline()
@@ -491,6 +488,5 @@ class ControllerCore:
             self._rebalance_ms = None
         if self.is_frozen or not self.settings.bool("auto.leader.rebalance.enable"):
             return
-        decision = self._decide(turn)
-        self.partitions.rebalance(decision, coordinators_too=is_periodic)
-        self._commit(turn, decision)
+        with self._deciding(turn) as decision:
+            self.partitions.rebalance(decision, coordinators_too=is_periodic)

@@ -17,7 +17,7 @@ import msgspec
 
 from kcluster.basics.model import CONTROLLER_NAMES, COORDINATOR, SUPERVISOR, process_of_id
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.wire.bus.request_fault import RequestFault
+from kcluster.wire.bus.request_fault import OnBrokers, RequestFault
 
 ALL: Final = "all"
 
@@ -151,7 +151,7 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
             raise InvalidInput("the link cannot have this fault", problem, LINK_EXAMPLE)
 
 
-class ClientFault(MessageFault, frozen=True, tag="clients"):
+class ClientFault(OnBrokers, MessageFault, frozen=True, tag="clients"):
     """Requests of clients and their responses are lost or late, or connections are closed in the
     middle of a response. TCP loses nothing in between, so after a dropped request or response a
     connection transfers nothing more until the fault ends."""
@@ -173,16 +173,6 @@ class ClientFault(MessageFault, frozen=True, tag="clients"):
     @property
     def loses(self) -> bool:
         return self.drop or self.close
-
-    def is_for(self, id: int) -> bool:
-        return id in self.brokers if self.brokers else id != COORDINATOR
-
-    @property
-    def ids(self) -> list[int]:
-        return self.brokers
-
-    def of_processes(self, known: Container[int]) -> ClientFault:
-        return self
 
     @property
     def target(self) -> str:
@@ -208,7 +198,7 @@ class ClientFault(MessageFault, frozen=True, tag="clients"):
             raise InvalidInput("clients cannot have this fault", problem, CLIENTS_EXAMPLE)
 
 
-class DiskFault(msgspec.Struct, frozen=True, tag="disk", tag_field="kind"):
+class DiskFault(OnBrokers, msgspec.Struct, frozen=True, tag="disk", tag_field="kind"):
     """The disks of processes are full, slow or broken. Reading still works."""
 
     stops_logs: ClassVar = True
@@ -227,13 +217,6 @@ class DiskFault(msgspec.Struct, frozen=True, tag="disk", tag_field="kind"):
         """Whether it affects a file. The path is relative to the data directory."""
         directory = path.partition("/")[0]
         return self.topic in ("", directory, directory.rpartition("-")[0])
-
-    def is_for(self, id: int) -> bool:
-        return id in self.brokers if self.brokers else id != COORDINATOR
-
-    @property
-    def ids(self) -> list[int]:
-        return self.brokers
 
     def of_processes(self, known: Container[int]) -> DiskFault:
         ids = [process_of_id(id, known) for id in self.brokers]

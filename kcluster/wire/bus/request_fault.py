@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Container
-from typing import ClassVar, Final
+from typing import ClassVar, Final, Self
 
 import msgspec
 
@@ -14,7 +14,27 @@ EXAMPLE: Final = "kcluster fault request --api Produce --error NOT_LEADER_OR_FOL
 DELAY_MAX_MS: Final = 3_600_000
 
 
-class RequestFault(msgspec.Struct, frozen=True, kw_only=True, tag="request", tag_field="kind"):
+class OnBrokers:
+    """The methods of a fault whose field `brokers` says which processes carry it out."""
+
+    __slots__ = ()
+
+    brokers: list[int]
+
+    def is_for(self, id: int) -> bool:
+        return id in self.brokers if self.brokers else id != COORDINATOR
+
+    @property
+    def ids(self) -> list[int]:
+        return self.brokers
+
+    def of_processes(self, known: Container[int]) -> Self:
+        return self
+
+
+class RequestFault(
+    OnBrokers, msgspec.Struct, frozen=True, kw_only=True, tag="request", tag_field="kind"
+):
     """Some of the requests of clients fail. The brokers that receive them carry it out."""
 
     stops_logs: ClassVar = False
@@ -41,16 +61,6 @@ class RequestFault(msgspec.Struct, frozen=True, kw_only=True, tag="request", tag
     """After how many requests it ends; 0 for no end."""
     share: float = 1.0
     """The share of matching requests that fail, chosen at random."""
-
-    def is_for(self, id: int) -> bool:
-        return id in self.brokers if self.brokers else id != COORDINATOR
-
-    @property
-    def ids(self) -> list[int]:
-        return self.brokers
-
-    def of_processes(self, known: Container[int]) -> RequestFault:
-        return self
 
     @property
     def target(self) -> str:
