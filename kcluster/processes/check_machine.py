@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import importlib.metadata
 import os
 import platform as python_platform
@@ -95,12 +96,10 @@ def requirements() -> list[str]:
     installed package. Those that only some versions of Python need are left out."""
     assert kcluster.__file__ is not None
     project = Path(kcluster.__file__).parent.parent / "pyproject.toml"
-    try:
+    with contextlib.suppress(OSError, KeyError, tomllib.TOMLDecodeError):
         metadata = tomllib.loads(project.read_text("utf-8"))["project"]
         if metadata["name"] == "kcluster":
             return [line for line in metadata["dependencies"] if ";" not in line]
-    except (OSError, KeyError, tomllib.TOMLDecodeError):
-        pass
     try:
         wanted = importlib.metadata.requires("kcluster") or []
     except importlib.metadata.PackageNotFoundError:

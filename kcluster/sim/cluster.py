@@ -17,6 +17,7 @@ does not change the others, and a seed always gives the same trace, whatever PYT
 from __future__ import annotations
 
 import hashlib
+import itertools
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from random import Random
@@ -423,7 +424,7 @@ class SimConnections:
     def __init__(self, cluster: SimCluster) -> None:
         self._cluster = cluster
         self._open: dict[int, _Connection] = {}
-        self._next = 1
+        self._numbers = itertools.count(1)
         self._random = cluster.random("connections")
         self._left: list[tuple[ClientEnd, int, bytes]] = []
 
@@ -432,8 +433,7 @@ class SimConnections:
         process = self._cluster.processes.get(id)
         if process is None or not process.is_alive:
             return None
-        number = self._next
-        self._next += 1
+        number = next(self._numbers)
         self._open[number] = _Connection(number, process, client)
         return number
 

@@ -488,11 +488,9 @@ def delete_tree(path: str) -> None:
         # macOS returns EPERM for a directory.
         if not os.path.isdir(path):
             raise
-    try:
+    with contextlib.suppress(FileNotFoundError):
         with os.scandir(path) as entries:
             names = [entry.path for entry in entries]
         for name in names:
             delete_tree(name)
         os.rmdir(path)
-    except FileNotFoundError:
-        return

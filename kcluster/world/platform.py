@@ -102,11 +102,9 @@ def may_fork() -> bool:
 
 def new_session() -> None:
     """Leave the terminal's session, so that Ctrl-C does not reach this process."""
-    try:
+    # The error means that the process leads a process group, so it is not in the terminal's one.
+    with contextlib.suppress(PermissionError):
         os.setsid()
-    except PermissionError:
-        # The process already leads a process group, so it is not in the terminal's one.
-        return
 
 
 def give_way() -> None:
@@ -175,11 +173,9 @@ def raise_file_limit(wanted: int = FILE_LIMIT) -> int:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     target = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
     if soft != resource.RLIM_INFINITY and soft < target:
-        try:
+        with contextlib.suppress(OSError, ValueError):
             resource.setrlimit(resource.RLIMIT_NOFILE, (target, hard))
             return target
-        except (OSError, ValueError):
-            return soft
     return soft
 
 
@@ -356,10 +352,8 @@ def boot_id(*, portable: bool = False) -> str:
     """An id that changes with every boot. It shows whether only a process has crashed, or the whole
     machine. Empty when it is unknown, which counts as another boot."""
     if not portable:
-        try:
+        with contextlib.suppress(OSError):
             return Path("/proc/sys/kernel/random/boot_id").read_text("ascii").strip()
-        except OSError:
-            pass
     try:
         # kern.boottime would change whenever somebody sets the clock.
         response = subprocess.run(

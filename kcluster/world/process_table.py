@@ -199,14 +199,12 @@ def has_open(pid: int, path: str | Path, *, portable: bool = False) -> bool:
     """Whether the process has the file open. For a directory, this works only on Linux. Returns
     False when the process has ended, or belongs to another user."""
     if not portable:
-        try:
+        with contextlib.suppress(OSError):
             wanted = os.stat(path)  # noqa: PTH116
             for name in os.listdir(f"/proc/{pid}/fd"):  # noqa: PTH208
                 with contextlib.suppress(OSError):
                     if os.path.samestat(wanted, os.stat(f"/proc/{pid}/fd/{name}")):  # noqa: PTH116
                         return True
-        except OSError:
-            pass
         if IS_LINUX:
             return False
     import psutil  # noqa: PLC0415  (36 ms to import)

@@ -42,7 +42,7 @@ class RealWorld:
         self.bus = bus
         self.server: KafkaServer | None = None
         self.log = log
-        self.on_traces: Callable[[int, Sequence[Any]], None] = _ignore_traces
+        self.on_traces: Callable[[int, Sequence[Any]], None] = lambda wall_ms, traces: None
         """Called with the wall clock in ms and the traces of each turn."""
         self.timers = Timers(loop)
 
@@ -103,7 +103,3 @@ class RealWorld:
             server.release()
         if bus is not None and bus.may_have_missed:
             bus.check()
-
-
-def _ignore_traces(wall_ms: int, traces: Sequence[Any]) -> None:
-    return

@@ -6,6 +6,7 @@ take the port, and requests wait in the backlog while the registry is restarted.
 
 from __future__ import annotations
 
+import contextlib
 import socket
 from collections.abc import Collection
 from typing import Final
@@ -50,11 +51,9 @@ class RegistryPort:
             return "belongs to another cluster or to a broker"
         if is_free(cluster, port):
             cluster.registry_port = port
-            try:
+            with contextlib.suppress(OSError):  # another program has taken it in the meantime
                 self.listen(cluster)
                 return None
-            except OSError:
-                pass  # another program has taken it in the meantime
         self._kept_ports.give_up(port)
         return "is in use"
 

@@ -138,11 +138,9 @@ class Acceptor:
         """Accept and close the first connection in the backlog, with the reserved descriptor."""
         if self._reserve >= 0:
             os.close(self._reserve)
-            try:
+            with contextlib.suppress(OSError):
                 listening.accept()[0].close()
                 self._refused()
-            except OSError:
-                pass
             self._reserve = _spare_descriptor()
         if self._reserve < 0:
             # The listening sockets stay readable, so without a pause the loop would be busy here.

@@ -101,8 +101,8 @@ class FaultyStream:
         self.is_writing = False
         self._chance = Random()
         self._in, self._out = _Way(), _Way()
-        self._readable: Callable[[], None] = _nothing
-        self._writable: Callable[[], None] = _nothing
+        self._readable: Callable[[], None] = lambda: None
+        self._writable: Callable[[], None] = lambda: None
         self.change(faults)
 
     def change(self, faults: Sequence[ClientFault]) -> None:
@@ -232,7 +232,3 @@ class FaultyStream:
         self.stop_reading()
         self.stop_writing()
         self.inner.close()
-
-
-def _nothing() -> None:
-    return
