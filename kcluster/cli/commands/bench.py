@@ -76,8 +76,7 @@ def produce(
     kcluster bench produce --acks 1 --batch-size 16k
     kcluster bench produce --vs localhost:9092     # compare with another cluster
     """
-    if output_format is Format.JSON:
-        output.be_quiet()
+    output.be_quiet_if(output_format is Format.JSON)
     load = Load(
         batch_bytes=_bytes(batch_size),
         record_bytes=_bytes(record_size),
@@ -136,8 +135,7 @@ def compare(
     kcluster bench compare dev localhost:39092
     kcluster bench compare dev other --only "16 KiB" --rounds 9
     """
-    if output_format is Format.JSON:
-        output.be_quiet()
+    output.be_quiet_if(output_format is Format.JSON)
     chosen = [
         workload
         for workload in workloads(duration)

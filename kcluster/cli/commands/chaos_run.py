@@ -77,8 +77,7 @@ def run(
         match progress:
             case engine.Begun(about):
                 output.note(f"scenario {scenario}, seed {seed}" + (about and f": {about}"))
-                if output_format is VerdictFormat.JSON:
-                    output.be_quiet()
+                output.be_quiet_if(output_format is VerdictFormat.JSON)
             case engine.StepRan(at_ms, elapsed_ms, command, problem):
                 when = f"{time_of_day(at_ms)} {elapsed_ms / 1000:7,.3f} s"
                 output.note(f"{when}  {command}" + (problem and f"   ({problem})"))

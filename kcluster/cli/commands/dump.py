@@ -181,9 +181,8 @@ def _record_line(record: dict[str, Any]) -> str:
     words = [f"{record['offset']:>12}"]
     if record["timestamp"] >= 0:
         words.append(str(output.moment(record["timestamp"])))
-    for name, value in record.items():
-        if name not in ("offset", "timestamp"):
-            words.append(f"{name}={_plain(value)}")
+    others = [name for name in record if name not in ("offset", "timestamp")]
+    words += [f"{name}={_plain(record[name])}" for name in others]
     return "           | " + " ".join(words)
 
 

@@ -107,8 +107,7 @@ def kill_broker(
     """
     from kcluster.tools.chaos.kills import KillPlan
 
-    if output_format is Format.JSON:
-        output.be_quiet()
+    output.be_quiet_if(output_format is Format.JSON)
     number = signal_name.upper().removeprefix("SIG")
     wait = wait.lower()
     if pause_followers:

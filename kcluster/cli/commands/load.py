@@ -102,8 +102,7 @@ def load(
     from kcluster.tools.chaos.load.plan import LoadPlan, LoadTask
     from kcluster.tools.chaos.load.run import run_load
 
-    if output_format is VerdictFormat.JSON:
-        output.be_quiet()
+    output.be_quiet_if(output_format is VerdictFormat.JSON)
     duration_ms = milliseconds(duration)
     plan = LoadPlan(
         topic=topic,

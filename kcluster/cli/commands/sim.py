@@ -103,9 +103,8 @@ def sim(
     kcluster sim --seed 7 --shrink             # fewer faults, same failure
     kcluster sim --mutant list                 # the bugs that the simulation has to find
     """
-    if output_format is Format.JSON:
-        output.be_quiet()
     is_json = output_format is Format.JSON
+    output.be_quiet_if(is_json)
     if mutant == "list":
         return _list_mutants(is_json=is_json)
     if seed is None and seeds is None:

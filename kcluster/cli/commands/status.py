@@ -219,11 +219,8 @@ def _report(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
 def _controller(snapshot: ClusterSnapshot) -> str:
     if snapshot.external is None:
         return f"  coordinator {snapshot.coordinator.state}  up {output.duration(snapshot.up_ms)}"
-    return (
-        ""
-        if snapshot.external.controller is None
-        else f"  controller {snapshot.external.controller}"
-    )
+    controller = snapshot.external.controller
+    return "" if controller is None else f"  controller {controller}"
 
 
 def _fault(fault: ActiveFault, now_ms: int) -> str:

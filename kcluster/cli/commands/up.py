@@ -359,7 +359,6 @@ class _Up:
         output.note(
             f"cluster {self._name} is already running; its data is in {running['directory']}"
         )
-        self._is_up = True
         self._create_topics()
         output.data(running["bootstrap"])
         self._start_extras()

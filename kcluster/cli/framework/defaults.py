@@ -68,11 +68,7 @@ def files(*, without_project: bool = False) -> list[Path]:
 
 def read(config_files: list[Path]) -> Values:
     """The values of all these files. Raises UsageError when a file cannot be read or parsed."""
-    found: Values = {}
-    for file in config_files:
-        for path, value in _flat(_parsed(file)):
-            found[path] = value, file
-    return found
+    return {path: (value, file) for file in config_files for path, value in _flat(_parsed(file))}
 
 
 def _parsed(file: Path) -> dict[str, Any]:

@@ -13,7 +13,8 @@ from typing import Any, Final
 import typer
 
 from kcluster.basics.command_hints import COMMANDS, SECTIONS
-from kcluster.cli.framework import changes, connection_options, output, parameters, precedence
+from kcluster.cli.framework import changes, connection_options, parameters, precedence
+from kcluster.cli.framework.output import be_quiet_if
 from kcluster.cli.framework.parameters import flag
 
 MODULES: Final = {
@@ -69,12 +70,7 @@ def _before(command: str, context: Any) -> None:
     changes.check(command, context)
 
 
-def _choose_quiet(value: bool) -> None:
-    if value:
-        output.be_quiet()
-
-
 def _common(
-    quiet: bool = flag("-q, --quiet", "Print no progress and no hints.", callback=_choose_quiet),
+    quiet: bool = flag("-q, --quiet", "Print no progress and no hints.", callback=be_quiet_if),
 ) -> None:
     """Declares the options that all commands have."""

@@ -34,10 +34,10 @@ WIDE = 10_000
 _is_quiet = False
 
 
-def be_quiet() -> None:
+def be_quiet_if(is_wanted: bool) -> None:
     """Print no progress and no hints from now on; errors are still printed."""
     global _is_quiet  # noqa: PLW0603 - one switch for the whole program
-    _is_quiet = True
+    _is_quiet = _is_quiet or is_wanted
 
 
 def is_quiet() -> bool:
