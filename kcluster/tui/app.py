@@ -226,17 +226,14 @@ class Top(App[str]):
         view.add_event(command(view.next_seq(), action.command, action.broker))
         view.show_note(f"{action.doing}: {action.command}")
 
-        def ended(problem: str, result: str) -> None:
-            def show() -> None:
-                if problem:
-                    view.add_event(command(view.next_seq(), f"failed: {problem}", action.broker))
-                text = problem or result or action.done
-                text = f"{view.name}: {text}" if view.is_external else text
-                view.show_note(text, "bad" if problem else "good")
+        def show_end(problem: str, result: str) -> None:
+            if problem:
+                view.add_event(command(view.next_seq(), f"failed: {problem}", action.broker))
+            text = problem or result or action.done
+            text = f"{view.name}: {text}" if view.is_external else text
+            view.show_note(text, "bad" if problem else "good")
 
-            self.do_soon(show)
-
-        start_action(action, ended)
+        start_action(action, lambda *outcome: self.do_soon(lambda: show_end(*outcome)))
 
     # --- keys and clicks ------------------------------------------------------------------
 

@@ -17,7 +17,6 @@ from kcluster.observe.outages import Outages
 from kcluster.observe.snapshot import (
     BrokerStatus,
     ClusterSnapshot,
-    CoordinatorStatus,
     PartitionStatus,
 )
 from kcluster.observe.watch import Update
@@ -234,10 +233,9 @@ class View:
             self.selected = snapshot.brokers[0].id if snapshot.brokers else COORDINATOR
 
     def _sample_processes(self, snapshot: ClusterSnapshot) -> None:
-        statuses: dict[int, BrokerStatus | CoordinatorStatus] = {COORDINATOR: snapshot.coordinator}
-        statuses.update({broker.id: broker for broker in snapshot.brokers})
-        for id, status in statuses.items():
-            self.traffic.setdefault(id, Traffic()).update(status, snapshot.at_ms)
+        self.traffic.setdefault(COORDINATOR, Traffic()).update(snapshot.coordinator, snapshot.at_ms)
+        for broker in snapshot.brokers:
+            self.traffic.setdefault(broker.id, Traffic()).update(broker, snapshot.at_ms)
 
     def _sample_records(self, snapshot: ClusterSnapshot) -> None:
         """Add up the rates of the partitions that each broker leads."""

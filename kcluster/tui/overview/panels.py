@@ -228,11 +228,10 @@ def percent(traffic: Traffic | None) -> str:
 
 def load(view: View, state: LoadState, width: int) -> Line:
     """The figures of a load, as far as there is room, the most important first."""
-    row, is_first = Row(), True
-    for text, style in _load(view, state):
-        if is_first or row.width + len(text.rstrip()) <= width:
+    row = Row()
+    for place, (text, style) in enumerate(_load(view, state)):
+        if not place or row.width + len(text.rstrip()) <= width:
             row.add(text, style)
-        is_first = False
     return row.line(width)
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
+from itertools import takewhile
 from pathlib import Path
 from typing import ClassVar, Final
 
@@ -347,11 +348,7 @@ class Learn(ListPage[CheckedLesson]):
     def _take_keys(self) -> None:
         """Tell the course of the keys that were pressed since the last call. This comes before each
         change of the place in a lesson, so that no key counts for a step that is asked later."""
-        new: list[Done] = []
-        for done in reversed(self.view.done):
-            if done is self._done:
-                break
-            new.append(done)
+        new = list(takewhile(lambda done: done is not self._done, reversed(self.view.done)))
         now_ns = time.monotonic_ns()
         self._show([
             self.course.happened(Did(each.action, each.page, each.about), now_ns)

@@ -90,7 +90,8 @@ class Record(ScrollPage):
         seen, record = self._seen, self._seen.record
         yield _fact("time", f"{_moment(record.timestamp)}   ({record.timestamp} ms)")
         yield _fact("size", f"{seen.size:,} bytes in key, value and headers")
-        yield _fact("written", f"in leader epoch {seen.epoch}{_by(seen)}")
+        by = f" by producer {seen.producer_id}" if seen.producer_id >= 0 else ""
+        yield _fact("written", f"in leader epoch {seen.epoch}{by}")
         if seen.state in STATES:
             yield _fact("state", STATES[seen.state], "warn")
         if seen.state == MARKER:
@@ -122,10 +123,6 @@ class Record(ScrollPage):
 
     def on_copy(self) -> None:
         copy(self.host, self._topic, self._seen)
-
-
-def _by(seen: Seen) -> str:
-    return f" by producer {seen.producer_id}" if seen.producer_id >= 0 else ""
 
 
 def _moment(at_ms: int) -> str:

@@ -68,19 +68,16 @@ class Menu(Dialog):
         if self.again is not None and character and (menu := self.again(character)) is not None:
             self.title, self.choices, self.facts = menu.title, menu.choices, menu.facts
             self.at = min(self.at, len(self.choices) - 1)
-            return True
-        match key:
-            case "up" | "down":
-                self.at = (self.at + (1 if key == "down" else -1)) % len(self.choices)
-                return True
-            case "enter":
-                self._choose(self.at)
-                return True
-        self.is_open = False
-        for place, choice in enumerate(self.choices):
-            if character and character in (choice.key, choice.also):
-                self._choose(place)
-                break
+        elif key in ("up", "down"):
+            self.at = (self.at + (1 if key == "down" else -1)) % len(self.choices)
+        elif key == "enter":
+            self._choose(self.at)
+        else:
+            self.is_open = False
+            for place, choice in enumerate(self.choices):
+                if character and character in (choice.key, choice.also):
+                    self._choose(place)
+                    break
         return True
 
     def _choose(self, place: int) -> None:
@@ -192,8 +189,7 @@ class Form(Dialog):
                 row.add(cut(f" {each.hint}", room - 2), "dim")
             rows.append(row.line())
         rows.append(())
-        for text in textwrap.wrap(clean(self.problem), wide - 8):
-            rows.append(((f"   {text}", "bad"),))
+        rows += [((f"   {text}", "bad"),) for text in textwrap.wrap(clean(self.problem), wide - 8)]
         rows.append((("   enter", "key"), (" next line, and at the end: do it   ", "dim"),
                      ("esc", "key"), (" back", "dim")))  # fmt: skip
         return box(self.title, rows, wide, min(height, len(rows) + 2), symbols, is_active=True)

@@ -48,8 +48,6 @@ def rate(bytes_per_s: float | None) -> str:
 
 def short_rate(bytes_per_s: float | None) -> str:
     """Bytes per second as in `rate`, but without "B/s": 1.4M."""
-    if bytes_per_s is None:
-        return NONE
     return rate(bytes_per_s).removesuffix("B/s").replace(" ", "")
 
 

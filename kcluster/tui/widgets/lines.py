@@ -156,8 +156,7 @@ def box(
     )  # fmt: skip
     side = (symbols.down, edge)
     lines = [top]
-    for row in rows[: height - 2]:
-        lines.append((side, *fit(row, inner), side))
+    lines += [(side, *fit(row, inner), side) for row in rows[: height - 2]]
     blank: Line = (side, (" " * inner, ""), side)
     lines += [blank] * (height - 1 - len(lines))
     lines.append(((symbols.corners[2] + symbols.across * inner + symbols.corners[3], edge),))
