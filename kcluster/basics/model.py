@@ -96,6 +96,12 @@ def counted(count: int, noun: str) -> str:
     return f"{count:,} {noun}{ending}"
 
 
+def with_and(names: Iterable[object]) -> str:
+    """List one or more names for users: "1, 2 and 3"."""
+    *first, last = map(str, names)
+    return f"{', '.join(first)} and {last}" if first else last
+
+
 def first_names(names: Iterable[str], most: int) -> str:
     """List at most `most` names for users, and count the others: "a, b and 3 more"."""
     every = list(names)

@@ -5,10 +5,10 @@ broker 2 killed: 7 leaders moved in 41 ms, no writes for up to 136 ms, in sync a
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Final
 
-from kcluster.basics.model import COORDINATOR, counted
+from kcluster.basics.model import COORDINATOR, counted, with_and
 from kcluster.observe.event_traces import Died, FaultSet, Signalled, trace_of
 from kcluster.observe.outages import FirstWrite, Outage, Spans
 
@@ -47,7 +47,7 @@ def subject(outage: Outage) -> str:
     """Describe what began the outage: "broker 2 killed"."""
     ids = sorted(outage.timelines)
     names = [str(id) for id in ids if id != COORDINATOR]
-    name = f"broker{'s' if len(names) > 1 else ''} {_listed(names)}" if names else ""
+    name = f"broker{'s' if len(names) > 1 else ''} {with_and(names)}" if names else ""
     if COORDINATOR in ids:
         name = f"coordinator and {name}" if name else "coordinator"
     match begun := trace_of(outage.begun):
@@ -144,8 +144,3 @@ def took(ns: int) -> str:
     if ms < 999.5:
         return f"{ms:.0f} ms"
     return f"{ms / 1000:.1f} s" if ms < 59_950 else f"{ms / 60_000:.0f} min"
-
-
-def _listed(names: Sequence[str]) -> str:
-    """1, 2 and 3."""
-    return " and ".join(filter(None, [", ".join(names[:-1]), names[-1]]))

@@ -214,8 +214,6 @@ class Watch(ZmqClient):
                     if before is not None and states != [info.state for info in before.processes]:
                         self._has_new_state = True
                     self._update_sources(states)
-                case _:
-                    pass
 
     def _update_sources(self, states: list[bus.ProcessState]) -> None:
         """Watch new processes, and close the connections of processes that have ended."""

@@ -139,13 +139,12 @@ def split_url(text: str) -> tuple[str, str, str]:
     return url, unquote(user), unquote(password)
 
 
-def subject_path(subject: str, route: str = "subjects") -> str:
-    """The path of a subject below a route, such as "config" or "mode"."""
+def subject_path(subject: str | None, route: str = "subjects") -> str:
+    """The path of a subject below a route, such as "config" or "mode". The subject None is the
+    whole registry."""
+    if subject is None:
+        return f"/{route}"
     return f"/{route}/{quote(subject, safe='', errors='replace')}"
-
-
-def _config_path(subject: str | None) -> str:
-    return "/config" if subject is None else subject_path(subject, "config")
 
 
 class RegistryClient:
@@ -219,21 +218,21 @@ class RegistryClient:
 
     def level(self, subject: str | None = None) -> str:
         """The level of compatibility of a subject: its own, or else that of the registry."""
-        path = f"{_config_path(subject)}?defaultToGlobal=true"
+        path = f"{subject_path(subject, 'config')}?defaultToGlobal=true"
         found = None if subject is None else self.find(_Level, "GET", path)
         return (found or self.ask(_Level, "GET", "/config")).level
 
     def has_own_level(self, subject: str) -> bool:
         return "compatibilityLevel" in (
-            self.find(dict[str, object], "GET", _config_path(subject)) or ()
+            self.find(dict[str, object], "GET", subject_path(subject, "config")) or ()
         )
 
     def set_level(self, subject: str | None, level: str | None) -> None:
         """The subject None is the whole registry. The level None removes the settings."""
         if level is not None:
-            self.request("PUT", _config_path(subject), {"compatibility": level})
+            self.request("PUT", subject_path(subject, "config"), {"compatibility": level})
         elif subject is None or self.has_own_level(subject):
-            self.request("DELETE", _config_path(subject))
+            self.request("DELETE", subject_path(subject, "config"))
 
     def delete(self, subject: str, version: int | None, *, permanent: bool = False) -> list[int]:
         """Delete a version, or all for None, and return their numbers. A registry only deletes

@@ -82,9 +82,7 @@ def mb_per_s(each: Round) -> float:
     return each.mb_per_s
 
 
-def run(
-    targets: list[Target], plan: Plan, progress: Callable[[str, Round], None] | None = None
-) -> list[Outcome]:
+def run(targets: list[Target], plan: Plan, progress: Callable[[str, Round], None]) -> list[Outcome]:
     """Measure the targets, and return one outcome for each. `progress` is called after each round.
     UsageError or ApiError if a cluster does not respond or refuses the load."""
     with ExitStack() as stack:
@@ -100,8 +98,7 @@ def run(
             for outcome, load in zip(outcomes, loads, strict=True):
                 done = load.run()
                 outcome.rounds.append(done)
-                if progress is not None:
-                    progress(outcome.target.name, done)
+                progress(outcome.target.name, done)
     return outcomes
 
 

@@ -11,13 +11,13 @@ them. With acks=all it would have waited for the followers.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from signal import SIGKILL
 from typing import Final
 
 import msgspec
 
-from kcluster.basics.model import TopicPartition, counted
+from kcluster.basics.model import TopicPartition, counted, with_and
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.roles import find_partition, leader_of
 from kcluster.config import Settings
@@ -58,7 +58,7 @@ class KilledAhead(msgspec.Struct):
     def texts(self) -> list[str]:
         """What has happened, with a sentence for each step that was seen."""
         tp, killed = TopicPartition(self.topic, self.partition), f"broker {self.killed}"
-        others = f"{'broker' if len(self.paused) == 1 else 'brokers'} {_and(self.paused)}"
+        others = f"{'broker' if len(self.paused) == 1 else 'brokers'} {with_and(self.paused)}"
         texts = [f"{killed}, which led {tp}, was killed while {others} did not copy from it"]
         if self.leader >= 0:
             texts.append(f"broker {self.leader} leads now; its log ended at {self.log_end_offset}")
@@ -144,8 +144,3 @@ def _is_step(happened: KilledAhead, event: ClusterEvent, epoch_before: int) -> b
         case _:
             return False
     return True
-
-
-def _and(ids: Sequence[int]) -> str:
-    *first, last = map(str, ids)
-    return f"{', '.join(first)} and {last}" if first else last

@@ -439,18 +439,15 @@ class Copy:
         if self.plan.acls is not None:
             unwritten, self._acls = self._acls, []
             for text in acls.write(self._target, unwritten):
-                self._differs(Problem("ACLs", text))
+                if (problem := Problem("ACLs", text)) not in self._notified:
+                    self._result.differences.append(problem)
+                    self._notify(problem)
 
     def _problem(self, finding: Finding) -> Problem:
         hint, command = finding.hint, self._to.hint(f"topic delete {finding.tp.topic}")
         if command and hint.endswith(DELETE_IT):
             hint = f"{hint}: {command}"
         return Problem(str(finding.tp), finding.text, hint)
-
-    def _differs(self, problem: Problem) -> None:
-        if problem not in self._notified:
-            self._result.differences.append(problem)
-        self._notify(problem)
 
     def _notify(self, problem: Problem) -> None:
         if problem not in self._notified:

@@ -261,7 +261,7 @@ class SchemaCopy:
         """The own level ("config") or mode ("mode") of a subject, or that of the registry. It
         is empty if this user may not read it."""
         try:
-            found = registry.find(dict[str, Any], "GET", _path(route, subject)) or {}
+            found = registry.find(dict[str, Any], "GET", subject_path(subject, route)) or {}
         except Refused as refusal:
             if refusal.status != 403:
                 raise
@@ -391,7 +391,7 @@ class SchemaCopy:
                 self._delete(subject, number)
         for subject, level in self._levels.items():
             self._check_end()
-            self._target.request("PUT", _path("config", subject), {"compatibility": level})
+            self._target.request("PUT", subject_path(subject, "config"), {"compatibility": level})
         self._done |= self._wanted
         if unplanned := [text for text in self._unread if text not in self._planned]:
             why = "\n".join(map(printable, unplanned[:20]))
@@ -434,12 +434,12 @@ class SchemaCopy:
 
     def _begin_import(self, subject: str) -> None:
         # Redpanda before 25.3 lacks the mode, and takes ids without it (redpanda#9691).
-        path = f"{_path('mode', subject)}?force=true"
+        path = f"{subject_path(subject, 'mode')}?force=true"
         _unless(self._target, "PUT", path, {"mode": "IMPORT"}, Code.INVALID_MODE, 404, 405)
 
     def _end_import(self, subject: str, earlier: str | None) -> None:
         """A subject that was in the mode IMPORT before was left so by a copy that was killed."""
-        path = _path("mode", subject)
+        path = subject_path(subject, "mode")
         if not earlier or earlier == "IMPORT":
             _unless(self._target, "DELETE", path, None, 404, 405)
         else:
@@ -455,10 +455,6 @@ class SchemaCopy:
             raise UsageError(what, f"{refusal.what}: {refusal.why}", refusal.hint) from None
         if id != entry.id:
             raise UsageError(what, f"the target has given it the id {id} instead of {entry.id}")
-
-
-def _path(route: str, subject: str | None) -> str:
-    return f"/{route}" if subject is None else subject_path(subject, route)
 
 
 def _content(entry: Entry) -> Entry:

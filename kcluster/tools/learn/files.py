@@ -128,8 +128,7 @@ def _mistakes(lesson: Lesson, said: set[str]) -> Iterator[tuple[str, str]]:
         if not topic.startswith(PREFIX):
             yield "topics", f"{topic!r} does not begin with {PREFIX}, and would be deleted"
     for command in lesson.prepare:
-        for problem in _command_mistakes(command):
-            yield "prepare", problem
+        yield from (("prepare", problem) for problem in _command_mistakes(command))
     yield from (("end, why", problem) for problem in figures.mistakes(lesson.end.why, said))
     for number, step in enumerate(lesson.steps, 1):
         place = f"steps {number}"

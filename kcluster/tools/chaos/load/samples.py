@@ -64,8 +64,8 @@ class Sampler:
             self._interval_ms,
             [each.latencies.count for each in found],
             [each.received for each in found],
-            [_rounded(each.latencies.percentile(0.5)) for each in found],
-            [_rounded(each.latencies.percentile(0.99)) for each in found],
+            [rounded(each.latencies.percentile(0.5)) for each in found],
+            [rounded(each.latencies.percentile(0.99)) for each in found],
         )
 
     def _at(self, at_ms: int) -> _Interval:
@@ -86,5 +86,6 @@ class Sampler:
         self._interval_ms *= 2
 
 
-def _rounded(value: float | None) -> float | None:
+def rounded(value: float | None) -> float | None:
+    """Round a figure to the two decimals that reports show."""
     return None if value is None else round(value, 2)

@@ -20,7 +20,7 @@ from kcluster.tools.chaos.judges.marks import Mark
 from kcluster.tools.chaos.judges.records import is_promised
 from kcluster.tools.chaos.judges.verdict import Verdict
 from kcluster.tools.chaos.load.ledger import Meter
-from kcluster.tools.chaos.load.samples import Samples
+from kcluster.tools.chaos.load.samples import Samples, rounded
 from kcluster.tools.chaos.load.waits import Outage
 
 SCHEMA: Final = 1
@@ -266,10 +266,10 @@ def make_report(
         word,
         load,
         round(count / load.seconds, 1) if load.seconds else 0.0,
-        _ms(meter.latencies.percentile(0.5)) if is_acknowledging else None,
-        _ms(meter.latencies.percentile(0.99)) if is_acknowledging else None,
-        _ms(meter.longest_gap_ns / 1e6) if is_acknowledging else None,
-        _ms(meter.longest_partition_gap_ns / 1e6) if is_acknowledging else None,
+        rounded(meter.latencies.percentile(0.5)) if is_acknowledging else None,
+        rounded(meter.latencies.percentile(0.99)) if is_acknowledging else None,
+        rounded(meter.longest_gap_ns / 1e6) if is_acknowledging else None,
+        rounded(meter.longest_partition_gap_ns / 1e6) if is_acknowledging else None,
         meter.sent,
         count if is_acknowledging else 0,
         meter.failed,
@@ -294,7 +294,3 @@ def make_report(
         command,
         share=share,
     )
-
-
-def _ms(value: float | None) -> float | None:
-    return None if value is None else round(value, 2)

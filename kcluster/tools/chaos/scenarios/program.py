@@ -9,6 +9,7 @@ import signal
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -41,11 +42,7 @@ def started_program(
 
     `names` are further variables for the bootstrap addresses. Call this before other threads run.
     """
-    me = os.getpid()
-
-    def end_with_us() -> None:
-        platform.die_with_parent(me, signal.SIGTERM)
-
+    end_with_us = partial(platform.die_with_parent, os.getpid(), signal.SIGTERM)
     run = Run(str(cluster.directory), [*topics], str(cluster.schemas or ""))
     variables = (
         cluster.client_settings().environment

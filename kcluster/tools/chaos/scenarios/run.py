@@ -150,10 +150,8 @@ def run_scenario_to_json(
     options: ScenarioOptions, on_progress: Callable[[Progress], None], interrupts: Interrupts
 ) -> dict[str, object]:
     """Like `run_scenario`, but return the report in the plain values of its JSON output."""
-    fields: dict[str, object] = msgspec.to_builtins(
-        as_json(run_scenario(options, on_progress, interrupts))
-    )
-    return fields
+    report = run_scenario(options, on_progress, interrupts)
+    return dict(msgspec.to_builtins(as_json(report)))
 
 
 def _cluster(options: ScenarioOptions, scenario: Scenario) -> Cluster:
