@@ -13,10 +13,10 @@ import pytest
 
 from kcluster.core.metadata.features import SUPPORTED
 from kcluster.sim.mutants.catalog import ALL_MUTANTS, INEXPRESSIBLE, reason, row
-from kcluster.wire.api_gaps import GAPS
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec.types import VersionRange
 from tests.support.pages import DOCS, PAGES, README, ROOT, blocks
+from tests.support.wire.api_gaps import GAPS
 
 README_LINES_MAX = 160
 

@@ -4,7 +4,7 @@ messages/           the requests and responses of Kafka's protocol, one file for
 codec/              encodes and decodes them
 records/            record batches, and the records of internal topics
 bus/                the messages between kcluster's own processes
-apis, api_gaps      the APIs and versions that brokers support, and those that they do not
+apis                the APIs and versions that brokers support
 error_responses     puts an error into the response to any request
 names               finds APIs, errors and other codes by the names that people type
 consumer_protocol   the subscriptions and assignments of classic consumer groups

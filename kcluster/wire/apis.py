@@ -3,7 +3,7 @@
 To support an API, add its row here, its messages in `wire/messages/`, and a file with its function
 `handle` in `core/broker/apis/`. Both modules are found by the name of the API, and imported when
 its first request arrives, so that brokers start faster. The messages take their key and their
-versions from the row (`ApiMessage`). `api_gaps` has the APIs that are not supported.
+versions from the row (`ApiMessage`). docs/kafka-apis.md also lists the other APIs.
 
 Source: Apache Kafka 4.3.1's message definitions; KAFKA-18659 for Produce.
 """

@@ -18,7 +18,6 @@ from typing import Any
 import pytest
 
 from kcluster.wire import consumer_protocol
-from kcluster.wire.api_gaps import GAPS
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec.plan import Message, Struct, fields_of, flexible_versions, valid_versions
 from kcluster.wire.codec.types import NO_VERSIONS, ZERO_UUID, WireType, version_range
@@ -28,6 +27,7 @@ from kcluster.wire.records import (
     share_group_records,
     transaction_records,
 )
+from tests.support.wire.api_gaps import GAPS
 from tests.support.wire.samples import ALL_CLASSES
 
 HOME = Path(os.environ.get("KAFKA_PEER_HOME", Path.home() / ".cache" / "kafka-peer"))

@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
-from kcluster.wire.api_gaps import GAPS
+from tests.support.wire.api_gaps import GAPS
 
 LIST = Path(__file__).with_name("differences.txt")
 

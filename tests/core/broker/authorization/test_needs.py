@@ -6,9 +6,9 @@ import pytest
 
 from kcluster.core.broker.authorization.needs import NEEDS, Need
 from kcluster.wire.acl import OPERATIONS
-from kcluster.wire.api_gaps import GAPS
 from kcluster.wire.apis import APIS, Api
 from kcluster.wire.codec.plan import Struct, fields_of
+from tests.support.wire.api_gaps import GAPS
 
 
 def test_every_api_declares_its_permissions() -> None:
