@@ -13,7 +13,6 @@ import pytest
 from kcluster import Cluster
 from kcluster.registry import values
 from kcluster.registry.client import Entry, local_registry
-from tests.support import commands
 from tests.support.pages import DOCS, blocks
 from tests.support.registry.served import record
 
@@ -22,6 +21,12 @@ pytestmark = [pytest.mark.live, pytest.mark.long, pytest.mark.timeout(120)]
 FURTHER_TESTS = """
 from kcluster.registry.client import RegistryClient
 from kcluster.registry.values import Values
+
+def announced_copy(*arguments, copy=Cluster.copy, **options):
+    print("production is read")
+    return copy(*arguments, **options)
+
+Cluster.copy = announced_copy
 
 @pytest.mark.parametrize("turn", range(2))
 def test_each_test_finds_the_masked_records(production, turn):
@@ -44,7 +49,6 @@ def test_production_is_read_once_and_each_test_finds_its_last_records(tmp_path: 
     [example] = [each.text for each in shown if "PRODUCTION" in each.text]
     (tmp_path / "mask.toml").write_text(rules)
     (tmp_path / "test_orders.py").write_text(example + FURTHER_TESTS)
-    commands.write_program(tmp_path / "kcluster")
     order = record("Order", number="int", customer=record("Customer", id="long", email="string"))
     with Cluster(brokers=1, schema_registry=True) as production:
         registry = local_registry(production.name)
@@ -59,10 +63,10 @@ def test_production_is_read_once_and_each_test_finds_its_last_records(tmp_path: 
                 value = values.encode(schema, 2, {"number": number, "customer": customer})
                 key = str(customer["id"]).encode()
                 producer.send("orders", value, key, timestamp_ms=1_000_000 + number)
-        variables = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "PRODUCTION": production.name}
+        variables = {"PRODUCTION": production.name}
         done = subprocess.run(
             [sys.executable, "-m", "pytest", "-s", "-p", "no:cacheprovider"], cwd=tmp_path,
             env=os.environ | variables, capture_output=True, text=True, check=False,
         )  # fmt: skip
     assert "3 passed" in done.stdout, done.stdout + done.stderr
-    assert (done.stdout + done.stderr).count("with the secret in") == 1
+    assert done.stdout.count("production is read") == 1
