@@ -15,7 +15,7 @@ from kcluster.wire.bus.faults import DiskFault
 
 def test_the_event_of_a_stop_is_recorded_before_the_broker_can_react() -> None:
     supervisor = Mock(phase="up", processes={1: Mock(id=1, incarnation=4, ended_ns=0)})
-    supervisor.wait_ended = AsyncMock(return_value=True)
+    supervisor.waiting.wait_for_all = AsyncMock(return_value=[])
     assert isinstance(asyncio.run(Commands(supervisor).carry_out(c.Stop([1]))), c.Done)
     called = [name for name, _, _ in supervisor.mock_calls]
     assert called.index("record_event") < called.index("stop")

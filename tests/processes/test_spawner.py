@@ -10,6 +10,7 @@ import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from unittest.mock import Mock
 
 import psutil
 import pytest
@@ -18,6 +19,7 @@ from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.servers.server import ServerArguments
 from kcluster.processes.servers.zygote import ENTRIES
+from kcluster.processes.supervisor.commands import Commands
 from kcluster.processes.supervisor.spawner import OnExit, Spawner
 from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
 from kcluster.wire.bus import control as c
@@ -142,6 +144,35 @@ def test_a_process_that_the_system_cannot_create_counts_as_failed(workdir: Workd
         with pytest.raises(StartFailed, match="no process can be created: Resource temporarily"):
             await supervisor.up(20_000)
         supervisor.close()
+
+    asyncio.run(run())
+
+
+def test_concurrent_commands_start_each_process_once(workdir: Workdir) -> None:
+    exits: dict[int, list[OnExit]] = {1: [], COORDINATOR: []}
+
+    class Recording(Spawner):
+        async def spawn(self, entry: str, arguments: ServerArguments, on_exit: OnExit) -> int:
+            exits[arguments.id].append(on_exit)
+            return 1
+
+    async def run() -> None:
+        supervisor = Supervisor(workdir, Recording(), asyncio.get_running_loop())
+        supervisor.signal = Mock()  # type: ignore[method-assign]
+        carry_out = Commands(supervisor).carry_out
+        start = c.Start([1, COORDINATOR], waits_until_ready=False)
+        await asyncio.gather(carry_out(start), carry_out(start))
+        assert len(exits[1]) == 1
+        stop = asyncio.create_task(carry_out(c.Stop([1, COORDINATOR])))
+        asyncio.get_running_loop().call_soon(lambda: supervisor.spawn(end(1)))
+        await asyncio.create_task(carry_out(c.Start([1], waits_until_ready=False)))
+        assert len(exits[1]) == 2, "a start waits for the stop that came before it"
+        await end(COORDINATOR)
+        await asyncio.wait_for(stop, 1)
+        supervisor.close()
+
+    async def end(id: int) -> None:
+        exits[id][0](0)
 
     asyncio.run(run())
 

@@ -225,7 +225,11 @@ class Commands:
             if process.state == "paused":
                 hint = self._hint(words_of(c.Resume([process.id])))
                 raise UsageError(f"{process_name(process.id)} is paused, not stopped", "", hint)
+        if late := await self._await_ends(started, deadline):
+            raise StartFailed(supervisor.processes[late[0]], "it is still being stopped")
         under_way = [process.id for process in started if process.state == "starting"]
+        if supervisor.phase == "stopping":
+            raise NotRunning("the cluster is being stopped", "", self._hint("up"))
         await self._launch(started)
         moments = [_moment("started", process) for process in started]
         if command.waits_until_ready:
@@ -244,31 +248,38 @@ class Commands:
 
     async def _launch(self, processes: Sequence[ServerProcess]) -> None:
         """Start the processes that neither run nor are being started."""
-        idle = [each for each in processes if not each.is_active]
-        await asyncio.gather(*map(self._supervisor.launch, idle))
+        await asyncio.gather(*map(self._supervisor.launch_if_ended, processes))
+
+    async def _await_ends(
+        self, processes: Sequence[ServerProcess], deadline: int | None
+    ) -> list[int]:
+        """Wait for the ends that commands have requested, and return the ids of the processes that
+        are late. A process that another command has started again is not waited for."""
+        waiting = self._supervisor.waiting
+        return await waiting.wait_for_all(processes, lambda each: not each.is_ending, deadline)
 
     async def _stop(self, command: c.Stop, fields: Fields | None = None) -> c.Done:
         """Stop processes. `fields` are added to the event about each of them."""
         supervisor = self._supervisor
         moments = []
-        alive = [id for id in command.ids if supervisor.processes[id].has_process]
-        for id in command.ids:
-            supervisor.cancel_restart(id)
-            if id not in alive:
-                supervisor.mark_stopped(supervisor.processes[id])
-        for id in alive:
-            process = supervisor.processes[id]
+        processes = [supervisor.processes[id] for id in command.ids]
+        alive = [process for process in processes if process.is_active]
+        for process in processes:
+            supervisor.cancel_restart(process.id)
+            supervisor.mark_stopped(process)
+        for process in alive:
             process.commanded_end = "stopped"
             self._resume_if_paused(process)
             moments.append(_moment("asked", process))
             # The event comes first: `kcluster why` looks for the cause before its effects.
             supervisor.record_event("chaos", "Asked", "stop requested", process, fields=fields)
             supervisor.stop(process, controlled=True)
-        if not await supervisor.wait_ended(alive, now_ms() + command.timeout_ms):
-            for id in alive:
-                supervisor.signal(supervisor.processes[id], signal.SIGKILL)
-            await supervisor.wait_ended(alive)
-        moments += [_death(supervisor.processes[id]) for id in alive]
+        if await self._await_ends(alive, now_ms() + command.timeout_ms):
+            for process in alive:
+                if process.is_ending:
+                    supervisor.signal(process, signal.SIGKILL)
+            await self._await_ends(alive, None)
+        moments += map(_death, alive)
         return c.Done(command.ids, moments)
 
     def _pause(self, command: c.Pause) -> c.Done:

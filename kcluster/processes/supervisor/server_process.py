@@ -90,6 +90,11 @@ class ServerProcess(msgspec.Struct):
         """Whether the process exists or is being created."""
         return self.has_process or self.state == "starting"
 
+    @property
+    def is_ending(self) -> bool:
+        """Whether a command has stopped or killed the process, and it has not ended yet."""
+        return self.is_active and bool(self.commanded_end)
+
     def launched(self, incarnation: int, now_ms: int, wall_ms: int) -> None:
         assert not self.has_process, "the previous process has not ended"
         self.incarnation = incarnation

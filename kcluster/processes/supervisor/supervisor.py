@@ -290,8 +290,12 @@ class Supervisor:
 
     async def _start_again(self, id: int) -> None:
         self._restarts.pop(id, None)
-        process = self.processes[id]
-        if not process.is_active and self.phase == "up":
+        if self.phase == "up":
+            await self.launch_if_ended(self.processes[id])
+
+    async def launch_if_ended(self, process: ServerProcess) -> None:
+        """No other task runs between the check and the start, so a process is started once."""
+        if not process.is_active:
             await self.launch(process)
 
     def cancel_restart(self, id: int) -> None:
