@@ -29,9 +29,10 @@ class MaintenanceMethods(RunningCluster):
     def rolling_restart(self, *brokers: int, timeout: float = 60.0) -> list[RestartedBroker]:
         """Restart these brokers, or all, one after another. Each is back in sync before the next
         one stops. Returns how long the stop, the start and getting in sync took for each broker.
+        The id 0 stands for the controller, unless a broker has it.
 
-        Raises Unhealthy when a broker is not running at the beginning, and TimedOut when a step
-        takes longer than `timeout`."""
+        Raises NotFound for an unknown id, Unhealthy when a broker or the controller is not running
+        at the beginning, and TimedOut when a step takes longer than `timeout`."""
         return rolling_restart(self._connections, brokers, int(timeout * 1000), lambda step: None)
 
     @checked
@@ -39,10 +40,12 @@ class MaintenanceMethods(RunningCluster):
         """Add a broker, and return its id when it serves requests. By default, it joins the rack
         with the fewest brokers. It has no replicas until `reassign` or a new topic gives it some.
 
-        Raises UsageError when the broker does not start."""
-        [id] = self._control.command(c.AddBroker(int(timeout * 1000), rack)).ids
-        self._read_addresses()
-        return id
+        Raises UsageError when the broker does not start in time. It is then still a part of the
+        cluster and of `bootstrap`, and may join later."""
+        try:
+            return self._control.command(c.AddBroker(int(timeout * 1000), rack)).ids[0]
+        finally:
+            self._read_addresses()
 
     @checked
     def remove_broker(

@@ -14,7 +14,7 @@ from kcluster.client.admin import Admin
 from kcluster.client.producer import Producer
 from kcluster.cluster.connections import Connections
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.errors import InvalidInput, UsageError
+from kcluster.errors import InvalidInput, NotRunning, UsageError
 from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.clients import connected_clients
 from kcluster.observe.snapshot import ClusterSnapshot
@@ -59,9 +59,9 @@ class RunningCluster(OfOneProcess):
         return self._registry_url
 
     def _file(self) -> ClusterFile:
-        """Read the present content of cluster.json."""
-        file = read_cluster(self.directory)
-        assert file is not None
+        """Read the present content of cluster.json. Raises NotRunning when it was deleted."""
+        if (file := read_cluster(self.directory)) is None:
+            raise NotRunning(f"cluster {self.name} is not running", "its data was deleted")
         return file
 
     def _read_addresses(self) -> None:

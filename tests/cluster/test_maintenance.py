@@ -85,17 +85,31 @@ def test_what_cannot_be_moved_raises(cluster: Cluster) -> None:
         cluster.remove_broker(3)
 
 
+def test_a_rolling_restart_that_cannot_finish_stops_no_broker(cluster: Cluster) -> None:
+    before = cluster._control.states()[1:]
+    with pytest.raises(NotFound, match="no broker 9"):
+        cluster.rolling_restart(1, 9)
+    cluster.kill(controller=True)
+    with pytest.raises(Unhealthy, match="the coordinator is killed"):
+        cluster.rolling_restart(timeout=1)
+    assert [process.id for process in cluster.rolling_restart(0)] == [0]
+    assert cluster._control.states()[1:] == before
+
+
 def test_a_broker_is_replaced_and_restarted(live_home: object, tmp_path: Path) -> None:
     with Cluster(1, directory=tmp_path / "kept") as cluster:
         orders = cluster.topic("orders")
         orders.send("book")
-        assert cluster.add_broker() == 2
+        with pytest.raises(UsageError, match="broker 2 did not start"):
+            cluster.add_broker(timeout=0)
         assert len(cluster.bootstrap.split(",")) == 2
+        cluster.start(2)
         assert [move.target for move in cluster.remove_broker(1)] == [[2]]
         assert cluster.bootstrap == f"{cluster.host}:{cluster.port}"
         assert list(cluster.image().brokers) == [2]
         assert [broker.id for broker in cluster.rolling_restart()] == [2]
         assert cluster.status().brokers[0].starts == 2
         assert [record.value for record in orders.records(count=1)] == [b"book"]
+        assert cluster.add_broker() == 3
     with pytest.raises(NotRunning, match=cluster.name):
         Cluster.attach(cluster.name)

@@ -12,11 +12,13 @@ from typing import Final
 import msgspec
 
 from kcluster.basics import clock
-from kcluster.basics.model import time_text
+from kcluster.basics.model import COORDINATOR, process_of_id, time_text
+from kcluster.cluster.operations.reassign import check_brokers
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.roles import partition_states
 from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.errors import Unhealthy
+from kcluster.supervisor_client.process_commands import process_names, words_of
 from kcluster.wire.bus import control as c
 
 POLL_S: Final = 0.02
@@ -41,21 +43,27 @@ def rolling_restart(
 ) -> list[RestartedBroker]:
     """Restart these brokers one after another; without `ids`, all brokers.
 
-    Raises Unhealthy when a broker is not running at the beginning, and TimedOut when a step takes
-    longer than `timeout_ms`."""
+    Before it stops a broker, it raises NotFound for an unknown id, and Unhealthy when a broker or
+    the controller is not running. Raises TimedOut when a step takes longer than `timeout_ms`."""
     control = connections.control
-    brokers = [process for process in control.states() if process.id >= 0]
+    states = {process.id: process.state for process in control.states()}
+    brokers = [id for id in states if id != COORDINATOR]
+    chosen = [process_of_id(id, brokers) for id in ids] or brokers
+    check_brokers([id for id in chosen if id != COORDINATOR], brokers, control.name)
     # With a second broker down, partitions could have fewer replicas than `min.insync.replicas`.
-    for broker in brokers:
-        if broker.state != "running":
+    # A broker needs the controller to register, unless that is the first process to be restarted.
+    for id in brokers if chosen[0] == COORDINATOR else states:
+        if states[id] != "running":
+            repair = c.Resume([id]) if states[id] == "paused" else c.Start([id])
+            needed = "it" if id == COORDINATOR else "all brokers"
             raise Unhealthy(
-                f"broker {broker.id} is {broker.state}",
-                "a rolling restart needs all brokers to be running",
-                f"kcluster start-broker {broker.id} -c {control.name}",
+                f"{process_names([id])} is {states[id]}",
+                f"a rolling restart needs {needed} to be running",
+                f"kcluster {words_of(repair)} -c {control.name}",
             )
     _await_in_sync(connections, None, timeout_ms)
     restarted = []
-    for id in ids or [broker.id for broker in brokers]:
+    for id in ids or brokers:
         stop_ms = _duration_ms(control.command, c.Stop([id], timeout_ms))
         start_ms = _duration_ms(control.command, c.Start([id], timeout_ms))
         in_sync_ms = _duration_ms(_await_in_sync, connections, id, timeout_ms)
