@@ -7,7 +7,7 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.arguments import checked
-from kcluster.cluster.operations.reassign import choose_moves, partitions_named
+from kcluster.cluster.operations.reassign import check_assignment, choose_moves, partitions_named
 from kcluster.cluster.operations.reassigner import Reassigner, ReassignmentProgress
 from kcluster.cluster.operations.reassignment_plan import Move
 from kcluster.cluster.operations.remove_broker import remove_broker
@@ -84,8 +84,8 @@ class MaintenanceMethods(RunningCluster):
 
         The replicas move `to` some brokers or away `from_brokers`, and `replicas` changes their
         number. Instead, `balance` distributes them evenly, or `assignment` has the brokers of each
-        partition. With `dry_run`, nothing is changed. With `wait`, the method returns when all
-        reassignments are complete and the throttle is removed.
+        partition and takes the place of the names. With `dry_run`, nothing is changed. With `wait`,
+        the method returns when all reassignments are complete and the throttle is removed.
 
         Raises NotFound for an unknown name or id, ClusterTimeout after `timeout`, and UsageError
         when a move is impossible, is refused, or is cancelled meanwhile."""
@@ -97,6 +97,10 @@ class MaintenanceMethods(RunningCluster):
         if replicas is not None and replicas < 1:
             raise ArgumentError(f"a partition needs at least 1 replica, not {replicas}")
         reassigner = self._reassigner
+        if assignment is not None:
+            if partitions:
+                raise ArgumentError("reassign takes either names of partitions or an assignment")
+            check_assignment(assignment, reassigner.image(), self.name)
         moves = choose_moves(
             reassigner, partitions, to, from_brokers, replicas, assignment=assignment
         )

@@ -76,11 +76,16 @@ def test_what_cannot_be_moved_raises(cluster: Cluster) -> None:
         ({"to": [1, 2, 9]}, NotFound, "no broker 9"),
         ({"to": [1, 1, 2]}, UsageError, "cannot have 3 replicas on 2 brokers"),
         ({"assignment": {("orders", 5): [1]}}, NotFound, "no topic or partition orders-5"),
-        ({"assignment": {("orders", 0): [9]}}, UsageError, "1 of 1 partition refused"),
+        ({"assignment": {("orders", 0): [9]}}, NotFound, "no broker 9"),
+        ({"assignment": {("orders", 0): [2, 9]}, "dry_run": True}, NotFound, "no broker 9"),
+        ({"assignment": {("orders", 0): [2, 2]}, "dry_run": True}, UsageError, "cannot have"),
+        ({"assignment": {("orders", 0): []}, "dry_run": True}, UsageError, "cannot have"),
     ]
     for arguments, kind, text in cases:
         with pytest.raises(kind, match=text):
             cluster.reassign(**arguments)
+    with pytest.raises(ArgumentError, match="either names of partitions or an assignment"):
+        cluster.reassign("orders", assignment={("orders", 0): [1]})
     with pytest.raises(UsageError, match="broker 3 cannot be removed"):
         cluster.remove_broker(3)
 

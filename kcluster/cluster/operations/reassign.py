@@ -10,7 +10,7 @@ from kcluster.cluster.operations.reassigner import Reassigner
 from kcluster.cluster.operations.reassignment_plan import Assignments, Move
 from kcluster.cluster.roles import PartitionName
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.errors import NotFound
+from kcluster.errors import InvalidInput, NotFound
 
 
 def choose_moves(
@@ -73,6 +73,15 @@ def partitions_named(
             hint = f"kcluster topic ls -c {cluster}"
             raise NotFound(f"there is no topic or partition {text}", why, hint)
     return list(dict.fromkeys(partitions))
+
+
+def check_assignment(assignment: Assignments, image: ClusterImage, cluster: str) -> None:
+    """Raise NotFound or InvalidInput for replicas that the controller would refuse."""
+    for tp, ids in assignment.items():
+        check_brokers(ids, image.brokers, cluster)
+        if not ids or len(set(ids)) < len(ids):
+            why = "a partition needs at least one replica, and a broker holds at most one of them"
+            raise InvalidInput(f"{TopicPartition(*tp)} cannot have the replicas {ids}", why)
 
 
 def check_brokers(ids: Iterable[int], brokers: Collection[int], cluster: str) -> None:
