@@ -122,7 +122,9 @@ class MaintenanceMethods(RunningCluster):
     @checked
     def cancel_reassignments(self, *partitions: PartitionName) -> list[TopicPartition]:
         """Cancel the reassignments of these topics and partitions, or of all, and return the
-        partitions that had one. They keep their previous replicas.
+        partitions that had one. They keep their previous replicas. If a reassignment has replaced
+        another one, they also keep the replicas that the first one added and the second one
+        removes; `reassign` with an `assignment` removes those.
 
         Raises NotFound for an unknown name, and UsageError when the cluster refuses to cancel."""
         reassigner = self._reassigner
