@@ -102,7 +102,7 @@ class RunningCluster(OfOneProcess):
 
     def _connect(self) -> Connections:
         # No reference leads back to this object, so that it is deleted with its last user.
-        return Connections(partial(ControlClient, *self._supervisor))
+        return Connections(partial(ControlClient, *self._supervisor, self.directory))
 
     @property
     def _control(self) -> ControlClient:

@@ -14,6 +14,7 @@ import itertools
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
+from pathlib import Path
 from typing import Any, Final, Self
 
 import msgspec
@@ -24,6 +25,7 @@ from kcluster.basics.forks import see_fork, watch
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import COORDINATOR
 from kcluster.errors import NotRunning, TimedOut
+from kcluster.supervisor_client.find import holder
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.events import ClusterEvent
@@ -54,6 +56,10 @@ class ControlTimeout(TimedOut):
 
 class SupervisorStopped(ControlTimeout):
     """The supervisor's process is stopped (SIGSTOP) and may continue at any time."""
+
+
+class SupervisorEnded(NotRunning):
+    """The supervisor has ended, so it is useless to repeat the request."""
 
 
 class ClientContext(zmq.Context[zmq.Socket[bytes]]):
@@ -106,8 +112,16 @@ class ControlClient(ZmqClient):
     """A connection to one supervisor. Several threads can send commands; each waits until the
     commands of the others have their responses."""
 
-    def __init__(self, endpoint: str, name: str = "", supervisor_pid: int | None = None) -> None:
-        """With `supervisor_pid`, the client notices at once when that process is stopped."""
+    def __init__(
+        self,
+        endpoint: str,
+        name: str = "",
+        supervisor_pid: int | None = None,
+        directory: Path | None = None,
+    ) -> None:
+        """With `supervisor_pid`, the client notices at once when that process is stopped. With the
+        cluster's `directory`, requests raise SupervisorEnded at once when it has ended."""
+        self._directory = directory
         self.name = name
         self._pid = supervisor_pid or 0
         self._endpoint = endpoint
@@ -205,6 +219,7 @@ class ControlClient(ZmqClient):
             return self._send_and_receive(command, timeout_ms)
 
     def _send_and_receive(self, command: c.Command, timeout_ms: int) -> c.Response:
+        self._check_running()
         number = next(self._numbers)
         self._socket.send(self._encoder.encode(c.NumberedRequest(number, command)))
         received_at = clock.monotonic()
@@ -212,6 +227,7 @@ class ControlClient(ZmqClient):
         while True:
             left_ms = (deadline - clock.monotonic()) * 1000
             if not self._socket.poll(max(0, min(int(left_ms) + 1, CHECK_MS))):
+                self._check_running()
                 silent_s = clock.monotonic() - received_at
                 if silent_s > SILENT_S or _is_stopped(self._pid):
                     raise silent(self.name, self._pid)
@@ -234,6 +250,11 @@ class ControlClient(ZmqClient):
         if isinstance(response, c.Refused):
             raise response.error()
         return response
+
+    def _check_running(self) -> None:
+        if self._directory is not None and holder(self._directory) is None:
+            what = f"cluster {self.name} is not running"
+            raise SupervisorEnded(what, "its supervisor has ended", f"kcluster up -c {self.name}")
 
     def _late(self, timeout_ms: int) -> ControlTimeout:
         return ControlTimeout(

@@ -116,5 +116,15 @@ def test_a_broker_is_replaced_and_restarted(live_home: object, tmp_path: Path) -
         assert cluster.status().brokers[0].starts == 2
         assert [record.value for record in orders.records(count=1)] == [b"book"]
         assert cluster.add_broker() == 3
+        attached = Cluster.attach(cluster.name)
+    with attached:
+        for call in (
+            attached.status,
+            lambda: attached.kill(2),
+            lambda: attached.remove_broker(2),
+            lambda: attached.reassign(balance=True),
+        ):
+            with pytest.raises(NotRunning, match="its supervisor has ended"):
+                call()
     with pytest.raises(NotRunning, match=cluster.name):
         Cluster.attach(cluster.name)

@@ -21,6 +21,7 @@ from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, Cluste
 from kcluster.errors import ApiError, ErrorCode, UsageError
 from kcluster.observe.build_status import build_snapshot, request_broker_reports
 from kcluster.observe.snapshot import PartitionStatus
+from kcluster.supervisor_client.control import SupervisorEnded
 
 if TYPE_CHECKING:
     from kcluster.client.admin import Admin
@@ -312,7 +313,7 @@ def _retry(call: Callable[[], T], retriable: Collection[int] = (), retry_s: floa
             return call()
         except (UsageError, ApiError) as error:
             is_final = isinstance(error, ApiError) and error.code not in retriable
-            if is_final or clock.monotonic() > deadline:
+            if is_final or isinstance(error, SupervisorEnded) or clock.monotonic() > deadline:
                 raise
         clock.sleep(POLL_S)
 
