@@ -36,13 +36,15 @@ class BreakingMethods(RunningCluster):
         """End a process with a controlled shutdown, and start it again."""
         return self._signal(broker, role, c.Restart)
 
-    def start(self, broker: int | None = None) -> list[int]:
-        """Start a process that has ended, or all of them. Returns when they serve requests."""
-        return self._repair(broker, ENDED, c.Start)
+    def start(self, broker: int | None = None, **role: Unpack[Role]) -> list[int]:
+        """Start a process that has ended, or all of them. Returns when they serve requests.
 
-    def resume(self, broker: int | None = None) -> list[int]:
+        A leader or coordinator loses its role when it ends, so name it by its id."""
+        return self._repair(broker, role, ENDED, c.Start)
+
+    def resume(self, broker: int | None = None, **role: Unpack[Role]) -> list[int]:
         """Continue a paused process, or all of them."""
-        return self._repair(broker, ("paused",), c.Resume)
+        return self._repair(broker, role, ("paused",), c.Resume)
 
     @property
     def fault(self) -> Faults:
@@ -78,23 +80,32 @@ class BreakingMethods(RunningCluster):
         return output_id(id, self._first_id)
 
     def _repair(
-        self, broker: int | None, states: Iterable[str], command: Callable[[list[int]], c.Command]
+        self,
+        broker: int | None,
+        role: Role,
+        states: Iterable[str],
+        command: Callable[[list[int]], c.Command],
     ) -> list[int]:
-        """Send the command for `broker`, or else for all processes in one of these states."""
-        ids = self._connections.ids_in(*states) if broker is None else [broker]
+        """Send the command for the named process, or else for all in one of these states."""
+        is_named = broker is not None or bool(role)
+        ids = (
+            [self._process(broker, role, states)] if is_named else self._connections.ids_in(*states)
+        )
         if ids:
             self._control.command(command(ids))
         return [output_id(id, self._first_id) for id in ids]
 
-    def _process(self, broker: int | None, role: Role) -> int:
+    def _process(self, broker: int | None, role: Role, states: Iterable[str] = ("running",)) -> int:
+        """Return the id of the named process. A follower has to be in one of these states."""
         roles.check_one(broker=broker, **role)
         if broker is not None:
             return broker
-        if "controller" in role:
+        if role.get("controller"):
             return COORDINATOR
-        if "coordinator_of" in role:
+        if role.get("coordinator_of") is not None:
             return self.own_admin.coordinator(role["coordinator_of"])
         image = self.image()
-        if "leader_of" in role:
+        if role.get("leader_of") is not None:
             return roles.leader_of(role["leader_of"], image)
-        return roles.followers_of(role["follower_of"], image, self._running())[0]
+        among = self._connections.ids_in(*states)
+        return roles.followers_of(role["follower_of"], image, among, " or ".join(states))[0]

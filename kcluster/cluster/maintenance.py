@@ -23,7 +23,7 @@ REASSIGN_S: Final = 600.0
 
 class MaintenanceMethods(RunningCluster):
     """Clients can continue during each of these methods. Timeouts are in seconds, and a throttle is
-    in bytes per second to and from each broker."""
+    in bytes per second to and from each broker; 0 and None mean no throttle."""
 
     @checked
     def rolling_restart(self, *brokers: int, timeout: float = 60.0) -> list[RestartedBroker]:
@@ -132,8 +132,8 @@ class MaintenanceMethods(RunningCluster):
 
     @checked
     def throttle_reassignments(self, bytes_per_s: int | None) -> None:
-        """Change the throttle of the reassignments that are in progress; None removes it. Raises
-        UsageError when there is no reassignment to throttle."""
+        """Change the throttle of the reassignments that are in progress; None or 0 removes it.
+        Raises UsageError when there is no reassignment to throttle."""
         if bytes_per_s:
             self._reassigner.throttle_ongoing(bytes_per_s)
         else:

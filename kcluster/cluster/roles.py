@@ -71,22 +71,27 @@ def leader_of(name: PartitionName, image: ClusterImage) -> int:
     return state.leader
 
 
-def followers_of(name: PartitionName, image: ClusterImage, running: Container[int]) -> list[int]:
-    """Return the running followers of the partition, those in the ISR first. Raises Unhealthy when
-    there is none."""
+def followers_of(
+    name: PartitionName, image: ClusterImage, among: Container[int], kind: str = "running"
+) -> list[int]:
+    """Return the followers of the partition `among` these brokers, those in the ISR first. Raises
+    Unhealthy when there is none; `kind` is the state of those brokers."""
     tp, state = find_partition(name, image)
-    followers = [id for id in state.replicas if id != state.leader and id in running]
+    followers = [id for id in state.replicas if id != state.leader and id in among]
     if not followers:
         why = f"its replicas are on brokers {list(state.replicas)}"
-        raise Unhealthy(f"{tp} has no running follower", why, "kcluster status")
+        raise Unhealthy(f"{tp} has no {kind} follower", why, "kcluster status")
     return sorted(followers, key=lambda follower: follower not in state.isr)
 
 
 def check_one(**given: object) -> None:
-    """Raises ArgumentError unless exactly one of these arguments is given."""
-    named = [name for name, value in given.items() if value is not None and value is not False]
-    if len(named) != 1:
+    """Raises ArgumentError unless exactly one of these arguments is given, and none is unknown."""
+    unknown = sorted(given.keys() - {"broker", *Role.__annotations__})
+    named = unknown or [
+        name for name, value in given.items() if value is not None and value is not False
+    ]
+    if unknown or len(named) != 1:
         raise ArgumentError(
             "name one process: a broker id, leader_of, follower_of, coordinator_of or controller"
-            + (f"; given are {', '.join(named)}" if named else ""),
+            + (f"; {'unknown' if unknown else 'given'}: {', '.join(named)}" if named else ""),
         )

@@ -101,6 +101,17 @@ def test_a_rolling_restart_that_cannot_finish_stops_no_broker(cluster: Cluster) 
     assert cluster._control.states()[1:] == before
 
 
+def test_start_and_resume_take_roles_and_unknown_roles_are_refused(cluster: Cluster) -> None:
+    cluster.topic("orders", replicas=3)
+    follower = cluster.pause(follower_of="orders", controller=False)
+    assert cluster.resume(follower_of="orders") == [follower]
+    cluster.pause(controller=True)
+    assert cluster.resume(controller=True) == cluster.start(controller=True) == [0]
+    for method in (cluster.kill, cluster.start):
+        with pytest.raises(ArgumentError, match="or controller; unknown: coordinator"):
+            method(coordinator=True)  # type: ignore[call-arg]
+
+
 def test_a_broker_is_replaced_and_restarted(live_home: object, tmp_path: Path) -> None:
     with Cluster(1, directory=tmp_path / "kept") as cluster:
         orders = cluster.topic("orders")
