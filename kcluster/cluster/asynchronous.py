@@ -10,7 +10,9 @@ Each call runs in a thread, so that the event loop and other calls go on meanwhi
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import functools
+import threading
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -20,6 +22,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Self, Type
 from kcluster.basics.forks import watch
 from kcluster.client.asynchronous import AsyncAdmin, AsyncConsumer, AsyncProducer
 from kcluster.cluster.cluster import Cluster
+from kcluster.cluster.copying import IS_CANCELLED
 from kcluster.cluster.faults import BegunFault, Faults
 from kcluster.cluster.topic import Topic
 from kcluster.errors import UsageError
@@ -72,6 +75,30 @@ def _of_cluster(
         # A subclass may have a method of its own.
         own: Callable[P, T] = getattr(self._cluster, method.__name__)
         return await self._calls.run(own, *args, **given)
+
+    return call
+
+
+def _cancellable(
+    method: Callable[Concatenate[Cluster, P], T],
+) -> Callable[Concatenate[AsyncCluster, P], Coroutine[Any, Any, T]]:
+    """Like `_of_cluster`, for a method that reads `IS_CANCELLED`. A cancelled call waits until the
+    method has ended, so that nothing is written afterwards."""
+
+    @functools.wraps(method)
+    async def call(self: AsyncCluster, /, *args: P.args, **given: P.kwargs) -> T:
+        own: Callable[[], T] = functools.partial(
+            getattr(self._cluster, method.__name__), *args, **given
+        )
+        cancelled, context = threading.Event(), contextvars.Context()
+        context.run(IS_CANCELLED.set, cancelled.is_set)
+        task = asyncio.create_task(self._calls.run(lambda: context.run(own)))
+        try:
+            await asyncio.wait([task])
+        finally:
+            cancelled.set()
+            await asyncio.gather(task, return_exceptions=True)
+        return task.result()
 
     return call
 
@@ -224,7 +251,7 @@ class AsyncCluster:
     start = _of_cluster(Cluster.start)
     resume = _of_cluster(Cluster.resume)
     chaos = _of_cluster(Cluster.chaos)
-    copy = _of_cluster(Cluster.copy)
+    copy = _cancellable(Cluster.copy)
     reset = _of_cluster(Cluster.reset)
     rolling_restart = _of_cluster(Cluster.rolling_restart)
     add_broker = _of_cluster(Cluster.add_broker)

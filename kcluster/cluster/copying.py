@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, Protocol
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from kcluster.client.arguments import Arguments
 from kcluster.cluster.running import RunningCluster
@@ -12,6 +13,9 @@ from kcluster.errors import ArgumentError
 if TYPE_CHECKING:
     from kcluster.client.security.settings import ClientSecurity
     from kcluster.tools.copy.report import Report
+
+IS_CANCELLED: Final = ContextVar[Callable[[], bool]]("is_cancelled", default=lambda: False)
+"""`AsyncCluster` sets this function, which says whether the task of a copy was cancelled."""
 
 
 class NamedCluster(Protocol):
@@ -64,7 +68,8 @@ class CopyMethods(RunningCluster):
             other if isinstance(other, str) else other.name, security, registry
         )
         sides = (ours, theirs) if source is None else (theirs, ours)
-        watcher = report.Watcher(follow_until)
+        is_cancelled = IS_CANCELLED.get()
+        watcher = report.Watcher(lambda: is_cancelled() or bool(follow_until and follow_until()))
         copied = run.copy_topics(*sides, wanted, dry_run=dry_run, watcher=watcher)
         if check:
             copied.check()

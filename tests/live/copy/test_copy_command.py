@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import itertools
 import json
+import sys
 import threading
 import time
+import traceback
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -473,6 +475,26 @@ def test_registries_are_found_and_an_id_that_is_taken_is_refused_before_anything
         each.close()
 
 
+async def _cancel_copy(cluster: AsyncCluster, topic: str) -> None:
+    """Cancel a copy that follows, and check that its thread has left it."""
+    follows, gives_up = threading.Event(), threading.Event()
+
+    def is_over() -> bool:
+        follows.set()
+        return gives_up.is_set()
+
+    task = asyncio.create_task(cluster.copy(topic, target=LAPTOP, follow_until=is_over))
+    try:
+        assert await asyncio.to_thread(follows.wait, 30)
+        task.cancel()
+        await asyncio.wait([task], timeout=30)
+        assert task.cancelled()
+        stacks = map(traceback.extract_stack, sys._current_frames().values())
+        assert "copy_topics" not in {frame.name for stack in stacks for frame in stack}
+    finally:
+        gives_up.set()
+
+
 def test_a_cluster_of_a_program_copies_in_both_directions_and_raises_what_is_wrong(
     prod: Admin, laptop: Admin
 ) -> None:
@@ -490,6 +512,7 @@ def test_a_cluster_of_a_program_copies_in_both_directions_and_raises_what_is_wro
             with pytest.raises(UsageError, match="the same cluster"):
                 cluster.copy(topic, source=same)
         with AsyncCluster.of(cluster) as later:
+            asyncio.run(_cancel_copy(later, topic))
             asyncio.run(later.copy([topic], target=LAPTOP))
         assert records(LAPTOP, topic) == records(cluster.name, topic)
         laptop.delete_records({TopicPartition(topic, 0): 1})
