@@ -22,10 +22,14 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints
 
+from msgspec.structs import asdict
+
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.old_names import with_new_names
 from kcluster.client_core.places import From, Place
+from kcluster.client_core.results import NewTopic
 from kcluster.errors import ArgumentError
+from kcluster.wire import acl
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -100,12 +104,23 @@ def _place(value: Any) -> Any:
     return _instance(From, value)
 
 
+def _code(codes: type[enum.IntEnum], value: Any) -> Any:
+    """A member of this enum, or its number. A member of another enum is refused."""
+    if type(value) in (int, codes) and value in list(codes):
+        return codes(value)
+    raise _WrongType
+
+
 _SIMPLE: Final = {
     int: _Kind("int", _whole, frozenset({int})),
     float: _Kind("a number", _number, frozenset({int, float})),
     bytes: _Kind("bytes or str", _bytes, frozenset({bytes})),
     TopicPartition: _Kind("TopicPartition", _partition, frozenset({TopicPartition})),
     From: _Kind('From(Place...), "start", "end" or an offset', _place, frozenset({From})),
+    acl.Resource: _Kind("ResourceType", partial(_code, acl.Resource)),
+    acl.Pattern: _Kind("PatternType", partial(_code, acl.Pattern)),
+    acl.Operation: _Kind("AclOperation", partial(_code, acl.Operation)),
+    acl.Permission: _Kind("AclPermissionType", partial(_code, acl.Permission)),
 }
 
 _NAMES: Final = {types.NoneType: "None", collections.abc.Callable: "a function"}
@@ -160,15 +175,29 @@ def _headers(item: _Kind, value: Any) -> Any:
     return _several(item, (list, tuple), value.items() if isinstance(value, Mapping) else value)
 
 
+def _lists(item: _Kind, value: Any) -> list[Any]:
+    """A list of lists. A flat list is refused, because it could mean one list or several."""
+    return [item.take(_instance(Iterable, each)) for each in _instance(Iterable, value)]
+
+
+def _struct(struct: type, fields: Arguments, value: Any) -> Any:
+    """A struct whose constructor checks nothing. Raises ArgumentError for a wrong field."""
+    return struct(**fields.taken((), asdict(_instance(struct, value)))[1])
+
+
 def _kind_of(hint: Any) -> _Kind:
     origin, args = get_origin(hint), get_args(hint)
     if hint in _SIMPLE:
         return _SIMPLE[hint]
+    if hint in (NewTopic, acl.Acl, acl.AclFilter):
+        fields = Arguments(hint, hint.__name__, has_self=False)
+        return _Kind(hint.__name__, partial(_struct, hint, fields))
     if origin in (Union, types.UnionType):
         # For `bytes | str`, leave out `str`: `_bytes` encodes text.
         kinds = [_kind_of(each) for each in args if each is not str or bytes not in args]
         plain = frozenset[type]().union(*(kind.plain for kind in kinds))
-        *others, last = [kind.words for kind in kinds]
+        # Lists and dicts come last, or "or None" would seem to be about their items.
+        *others, last = sorted((kind.words for kind in kinds), key=lambda words: " of " in words)
         return _Kind(f"{', '.join(others)} or {last}", partial(_either, kinds), plain)
     if origin is tuple:
         items = [_kind_of(each) for each in args]
@@ -182,6 +211,8 @@ def _kind_of(hint: Any) -> _Kind:
         item = _kind_of(args[0])
         if get_origin(args[0]) is tuple:
             return _Kind(f"a list of {item.words}, or a dict", partial(_headers, item))
+        if get_origin(args[0]) is list:
+            return _Kind(f"a list in which each item is {item.words}", partial(_lists, item))
         kept = (list,) if origin is list else (list, tuple, set, frozenset)
         return _Kind(f"a list of {item.words}", partial(_several, item, kept))
     expected = object if hint is Any or isinstance(hint, TypeVar) else origin or hint

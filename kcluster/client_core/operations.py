@@ -17,7 +17,7 @@ from kcluster.client_core.admin import ANY, Ask, Operation, Pause
 from kcluster.client_core.consumer_settings import isolation_number
 from kcluster.client_core.exchange import ASK_AGAIN, METADATA_VERSION, TRANSIENT
 from kcluster.client_core.repetition import Repetition
-from kcluster.errors import ApiError, ErrorCode
+from kcluster.errors import ApiError, ArgumentError, ErrorCode
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import create_partitions as cp
 from kcluster.wire.messages import create_topics as ct
@@ -329,11 +329,12 @@ def elect_leaders(
 
 def configs(name: str, kind: str = "topic") -> Operation[list[r.Config]]:
     """The configs of a topic, or of a broker (`kind="broker"`, `name` is its id) or a group."""
+    broker = _broker_for_configs(kind, name)
     resource = dc.DescribeConfigsResource(
         resource_type=KINDS[kind], resource_name=name, configuration_keys=None
     )
     request = dc.DescribeConfigsRequest(resources=[resource], include_documentation=True)
-    response = yield from settled(_broker_for_configs(kind, name), request)
+    response = yield from settled(broker, request)
     [result] = response.results
     refuse(result.error_code, result.error_message)
     return [
@@ -363,12 +364,12 @@ def alter_configs(
     `name` and `kind` are as for `configs`; the broker "" stands for all brokers. Other configs stay
     as they are. With `validate_only`, the cluster only checks the changes. Raises ApiError when one
     is refused; then none is changed."""
+    broker = _broker_for_configs(kind, name)
     altered = [ac.AlterableConfig(key, SET, value) for key, value in (changes or {}).items()]
     altered += [ac.AlterableConfig(key, DELETE, None) for key in removed]
     resource = ac.AlterConfigsResource(
         resource_type=KINDS[kind], resource_name=name, configs=altered
     )
-    broker = _broker_for_configs(kind, name)
     request = ac.IncrementalAlterConfigsRequest(resources=[resource], validate_only=validate_only)
     response = yield from (ordered(request) if broker == ANY else settled(broker, request))
     [result] = response.responses
@@ -377,6 +378,10 @@ def alter_configs(
 
 def _broker_for_configs(kind: str, name: str) -> int:
     """The broker to ask for configs. Those of a broker are known only to that broker."""
+    if kind not in KINDS:
+        raise ArgumentError(f"kind must be one of {', '.join(KINDS)}, not {kind!r}")
+    if kind == "broker" and name and not name.removeprefix("-").isdecimal():
+        raise ArgumentError(f"name must be the id of a broker, not {name!r}")
     return int(name) if kind == "broker" and name else ANY
 
 

@@ -57,6 +57,15 @@ class CopyMethods(RunningCluster):
         other = target if source is None else source
         if other is None or not (source is None or target is None):
             raise ArgumentError("copy needs either source or target; this cluster is the other one")
+        if not isinstance(name := getattr(other, "name", other), str):
+            raise ArgumentError(
+                f"copy: {'target' if source is None else 'source'} must be a Cluster, its name or"
+                f' "host:port,host:port", not {other!r}'
+            )
+        if not (follow_until is None or callable(follow_until)):
+            raise ArgumentError(
+                f"copy: follow_until must be a function, such as event.is_set, not {follow_until!r}"
+            )
         _, options = Arguments(request.Request, "copy", has_self=False).taken(
             (), {"topics": topics, **options}
         )
@@ -64,9 +73,7 @@ class CopyMethods(RunningCluster):
             raise ArgumentError("copy has follow_until in place of follow")
         wanted = request.Request(follow=follow_until is not None, **options)
         ours = request.Side.of(self.name)
-        theirs = request.Side.of(
-            other if isinstance(other, str) else other.name, security, registry
-        )
+        theirs = request.Side.of(name, security, registry)
         sides = (ours, theirs) if source is None else (theirs, ours)
         is_cancelled = IS_CANCELLED.get()
         watcher = report.Watcher(lambda: is_cancelled() or bool(follow_until and follow_until()))

@@ -20,6 +20,7 @@ from kcluster.client import (
     AsyncProducer,
     Consumer,
     From,
+    NewTopic,
     Place,
     Producer,
     ProducerSettings,
@@ -29,6 +30,7 @@ from kcluster.client.arguments import Arguments
 from kcluster.client_core import group_operations, operations
 from kcluster.client_core.topic_view import Leader
 from kcluster.errors import ArgumentError, UsageError
+from kcluster.wire.acl import Acl, AclFilter, Operation, Permission
 from tests.support.client.no_broker import NoBroker
 
 CLIENTS = (Producer, Consumer, Admin, AsyncProducer, AsyncConsumer, AsyncAdmin)
@@ -131,6 +133,31 @@ def test_arguments_with_a_clear_meaning_are_converted(
     function: Callable[..., Any], given: tuple[Any, ...], meant: tuple[Any, ...]
 ) -> None:
     assert taken(function, *given) == (meant, {})
+
+
+def unchecked(struct: Any, *args: Any, **given: Any) -> Any:
+    """A struct with fields that a type checker would refuse."""
+    return struct(*args, **given)
+
+
+SWAPPED = unchecked(Acl, 2, 3, "t", "User:al", "*", Permission.ALLOW, Operation.ALL)
+
+
+@pytest.mark.parametrize(
+    ("method", "given", "message"),
+    [
+        ("create_acls", [[SWAPPED]], "Acl: operation must be AclOperation, not Permission"),
+        ("describe_acls", [unchecked(AclFilter, "topic")], "resource must be ResourceType"),
+        ("create_topics", [[unchecked(NewTopic, "w", "3")]], "NewTopic: partitions must be int"),
+        ("create_topics", [unchecked(NewTopic, "w", assignments=[1, 2])], "each item is a list"),
+        ("configs", ["g", "groups"], "kind must be one of topic, broker, group"),
+        ("alter_configs", ["one", {}, [], "broker"], "name must be the id of a broker"),
+        ("alter_client_quotas", [{}, {"a": None}], "must be None or a dict of str to a number,"),
+    ],
+)
+def test_a_wrong_part_of_an_argument_is_named(method: str, given: list[Any], message: str) -> None:
+    with Admin(NoBroker()) as admin, pytest.raises(ArgumentError, match=message):
+        getattr(admin, method)(*given)
 
 
 def test_threads_may_make_the_first_call_at_the_same_time(

@@ -518,6 +518,10 @@ def test_a_cluster_of_a_program_copies_in_both_directions_and_raises_what_is_wro
         laptop.delete_records({TopicPartition(topic, 0): 1})
         with pytest.raises(CheckFailed):
             cluster.copy(topic, target=LAPTOP)
+        with pytest.raises(ArgumentError, match="source must be"):
+            cluster.copy(topic, source=[PROD])  # type: ignore[arg-type]
+        with pytest.raises(ArgumentError, match="follow_until must be"):
+            cluster.copy(topic, source=PROD, follow_until=threading.Event())  # type: ignore[arg-type]
         wrong: dict[str, Any]
         for wrong in ({"target": LAPTOP}, {"last": 0}, {"sample": 5}, {"since": 5}):
             with pytest.raises(ArgumentError):
