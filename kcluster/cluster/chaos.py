@@ -15,11 +15,13 @@ import shlex
 import threading
 import time
 import warnings
+from functools import partial
 from typing import Any, Final, Self
 
 from kcluster.basics.model import counted
 from kcluster.basics.quantities import milliseconds
-from kcluster.errors import InvalidInput, KclusterError, Unhealthy
+from kcluster.errors import InvalidInput, KclusterError, NotRunning, Unhealthy
+from kcluster.supervisor_client.find import holder, recorded_cluster
 
 SEEN_MS: Final = 250
 """`faults_struck` counts a fault after this time, so that the report has it too when the block
@@ -56,14 +58,20 @@ class Chaos:
         )
         self.report: dict[str, Any] = {}
         """What `kcluster chaos run -o json` prints; empty until the scenario has ended."""
-        self._cluster = cluster
+        self._directory, _ = recorded_cluster(cluster)
+        if holder(self._directory) is None:
+            raise NotRunning(f"cluster {cluster} does not run", "", f"kcluster up -c {cluster}")
         self._begun_ms = time.time_ns() // 1_000_000
         self._error: KclusterError | None = None
-        self._worker = Worker("scenario", run.run_scenario_to_json, options)
+        self._worker = Worker(
+            "scenario", run.run_scenario_to_json, options, partial(holder, self._directory)
+        )
         self._has_begun = threading.Event()
         self._thread = threading.Thread(target=self._follow_worker, name="chaos", daemon=True)
         self._thread.start()
         self._has_begun.wait()
+        if self._error is not None:
+            raise self._error
 
     def _follow_worker(self) -> None:
         """The first progress of the worker says that the scenario has begun."""
@@ -80,11 +88,10 @@ class Chaos:
         `wait` does, so that a loop does not wait for faults that cannot come."""
         from kcluster.observe.fault_history import count_struck  # noqa: PLC0415 - rarely needed
         from kcluster.processes.datadir.journal import read_events  # noqa: PLC0415
-        from kcluster.supervisor_client.find import locate  # noqa: PLC0415
 
         if not self._thread.is_alive():
             return int(self.wait()["faults_struck"])
-        events = read_events(locate(self._cluster) / "logs")
+        events = read_events(self._directory / "logs")
         return count_struck(events, self._begun_ms, time.time_ns() // 1_000_000 - SEEN_MS)
 
     def wait(self) -> dict[str, Any]:
@@ -124,3 +131,11 @@ class Chaos:
         else:  # The error of the block is the reason for too few faults, and must not be hidden.
             self._worker.stop()
             self._await_report()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, error_type: object, *_: object) -> None:
+        import asyncio  # noqa: PLC0415 - only programs with an event loop need it
+
+        await asyncio.to_thread(self.__exit__, error_type)

@@ -13,15 +13,17 @@ The two processes run the same code and share a private socket pair, so they pic
 from __future__ import annotations
 
 import contextlib
+import os
 import pkgutil
 import signal
 import subprocess
 import sys
 import threading
+import time
 import traceback
 from collections.abc import Callable, Iterator
 from multiprocessing.connection import Connection, Pipe
-from typing import Any, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 import msgspec
 
@@ -29,6 +31,12 @@ from kcluster.basics import interpreter
 from kcluster.errors import KclusterError, UsageError
 
 T = TypeVar("T")
+
+ORPHAN_S: Final = 4
+"""A worker ends at most this time after its parent, unless it is still needed."""
+
+NEEDED_ORPHAN_S: Final = 60
+"""A worker that is still needed ends at most this time after its parent."""
 
 Interrupts = Callable[[], contextlib.AbstractContextManager[threading.Event]]
 """A function enters this context when it can end in an orderly way. The event asks it to do so."""
@@ -51,9 +59,16 @@ class Failed(msgspec.Struct, frozen=True):
 
 
 class Worker(Generic[T]):
-    def __init__(self, name: str, function: Callable[..., T] | str, task: object) -> None:
+    def __init__(
+        self,
+        name: str,
+        function: Callable[..., T] | str,
+        task: object,
+        is_needed: Callable[[], object] = bool,
+    ) -> None:
         """Start the process. `name` says what it does, for errors and for `ps`. `function` may be
-        a dotted name, if the caller does not import it."""
+        a dotted name, if the caller does not import it. A worker whose parent has ended gets more
+        time to clean up while `is_needed` returns true."""
         self._name = name
         self._connection, of_child = Pipe()
         with of_child:
@@ -64,7 +79,7 @@ class Worker(Generic[T]):
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,
             )
-        self._send((function, task))
+        self._send((function, task, is_needed))
 
     def stop(self) -> None:
         """Ask the function to end. The end of this process does the same."""
@@ -102,8 +117,16 @@ def serve() -> None:
     stops = threading.Event()
 
     def await_stop() -> None:
-        parent.poll(None)
+        with contextlib.suppress(EOFError, OSError):  # the parent has ended
+            while True:
+                parent.recv()
+                stops.set()
         stops.set()
+        for _ in range(NEEDED_ORPHAN_S // ORPHAN_S):
+            time.sleep(ORPHAN_S)
+            if not is_needed():
+                break
+        os._exit(1)
 
     @contextlib.contextmanager
     def interrupts() -> Iterator[threading.Event]:
@@ -117,7 +140,7 @@ def serve() -> None:
 
     # A parent that ignores SIGCHLD hands that on, and the exit codes of children would be lost.
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-    function, task = parent.recv()
+    function, task, is_needed = parent.recv()
     threading.Thread(target=await_stop, name="parent", daemon=True).start()
     try:
         call = pkgutil.resolve_name(function) if isinstance(function, str) else function

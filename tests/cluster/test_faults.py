@@ -63,18 +63,22 @@ def test_a_scenario_without_a_fault_warns_or_fails(cluster: Cluster, tmp_path: P
     late.write_text('[[steps]]\nat = "1h"\nrun = "kill-broker 1"')
     with pytest.warns(UserWarning, match="no fault struck"), cluster.chaos(str(late)):
         pass
+
+    async def without_fault(same: AsyncCluster) -> None:
+        with pytest.raises(UsageError, match=r"0 faults struck .* min_faults is 1") as refused:
+            async with await same.chaos(str(late), min_faults=1) as chaos:
+                pass
+        assert (refused.value.exit_code, chaos.report["verdict"]) == (10, "untested")
+
     with AsyncCluster.of(cluster) as same:
-        chaos = asyncio.run(same.chaos(str(late), min_faults=1))
-    with pytest.raises(UsageError, match=r"0 faults struck .* min_faults is 1") as refused, chaos:
-        pass
-    assert (refused.value.exit_code, chaos.report["verdict"]) == (10, "untested")
+        asyncio.run(without_fault(same))
     with pytest.raises(KeyError), cluster.chaos(str(late), min_faults=1):
         raise KeyError
 
 
 def test_an_unknown_scenario_is_refused(cluster: Cluster) -> None:
     with pytest.raises(InvalidInput, match="there is no scenario 'no such one'") as refused:
-        cluster.chaos("no such one").wait()
+        cluster.chaos("no such one")
     assert refused.value.hint == "kcluster chaos ls"
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
 
 import pytest
@@ -41,3 +42,14 @@ def test_a_process_that_is_killed_has_no_result() -> None:
     worker.process.kill()
     with pytest.raises(WorkerDied, match="the echo ended with exit code -9"):
         worker.result()
+
+
+def hang(*_: object) -> None:
+    threading.Event().wait(60)
+
+
+@pytest.mark.long
+def test_a_function_that_does_not_stop_is_ended_soon_after_its_parent() -> None:
+    worker = Worker("hang", hang, None)
+    worker._connection.close()
+    assert worker.process.wait(30) == 1
