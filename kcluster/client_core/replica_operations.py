@@ -9,10 +9,9 @@ from collections.abc import Iterable, Mapping
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core import results as r
-from kcluster.client_core.admin import ANY, Operation
+from kcluster.client_core.admin import ANY, Ask, Operation, Pause
 from kcluster.client_core.operations import (
     ORDER_MS,
-    answered,
     cluster,
     errors_of,
     partition_results,
@@ -78,14 +77,20 @@ def unregister_broker(broker: int) -> Operation[None]:
 def describe_log_dirs(brokers: Iterable[int] | None = None) -> Operation[list[r.LogDir]]:
     """The log directories of these brokers, or of all that run, with the sizes of their replicas.
 
+    After a broker was killed, this waits until the cluster no longer lists it, and leaves it out.
     Raises ApiError with BROKER_NOT_AVAILABLE when one of `brokers` does not run."""
     running = [broker.id for broker in (yield from cluster()).brokers]
     directories: list[r.LogDir] = []
     for broker in running if brokers is None else brokers:
-        if broker not in running:
-            raise ApiError(ErrorCode.BROKER_NOT_AVAILABLE, f"broker {broker} does not run")
         # The request is not repeated for the error of a directory, which may be offline for good.
-        response = yield from answered(broker, DescribeLogDirsRequest(topics=None))
+        ask, response = Ask(broker, DescribeLogDirsRequest(topics=None)), None
+        while broker in running and (response := (yield ask)) is None:
+            yield Pause(why=f"broker {broker} does not respond")
+            running = [each.id for each in (yield from cluster()).brokers]
+        if response is None:
+            if brokers is None:
+                continue
+            raise ApiError(ErrorCode.BROKER_NOT_AVAILABLE, f"broker {broker} does not run")
         refuse(response.error_code)
         if not response.results:
             # Before version 3 a refusal has no error code (Java's KafkaAdminClient does the same).

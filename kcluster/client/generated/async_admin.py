@@ -342,7 +342,8 @@ class AsyncAdminMethods(AdminCalls, AsyncRunner):
         """The log directories of these brokers, or of all that run, with the sizes of their
         replicas.
 
-        Raises ApiError with BROKER_NOT_AVAILABLE when one of `brokers` does not run."""
+        After a broker was killed, this waits until the cluster no longer lists it, and leaves it
+        out. Raises ApiError with BROKER_NOT_AVAILABLE when one of `brokers` does not run."""
         from kcluster.client_core import replica_operations  # noqa: PLC0415
 
         return await self._run(self._do(replica_operations.describe_log_dirs(brokers)))
