@@ -180,3 +180,7 @@ class AsyncAdmin(AsyncAdminMethods):
     ) -> Any:
         """Send a request of Kafka's protocol, and return the response. `broker`: None for any."""
         return await self.do(ops.answered(ANY if broker is None else broker, request, version))
+
+    async def ids(self) -> list[int]:
+        """The ids of the brokers that are running."""
+        return [each.id for each in (await self.cluster()).brokers]

@@ -131,12 +131,15 @@ def _of_faults(
 class AsyncCluster:
     """A cluster of this program, for programs with an event loop. See `Cluster`."""
 
-    _cluster: Cluster
-
     def __init__(self, *args: Any, **given: Any) -> None:
         """Takes the arguments of `Cluster`. The cluster starts with `async with`."""
         self._start: Callable[[], Cluster] = functools.partial(Cluster, *args, **given)
         self._calls = _Calls()
+
+    @functools.cached_property
+    def _cluster(self) -> Cluster:
+        """The start of the cluster replaces this attribute."""
+        raise UsageError("this AsyncCluster has not started", "it starts with `async with`")
 
     @classmethod
     def attach(cls, name: str, *, allow_reset: bool = False) -> Self:

@@ -154,6 +154,8 @@ async def _use(name: str) -> None:
             assert [record.value for record in await consumer.poll(5000)] == [b"book"]
         async with cluster.share_consumer("orders", group="workers") as member:
             assert await member.poll(0) == []
+        async with cluster.admin() as admin:
+            assert await admin.ids() == [1]
         assert await orders.leader() == await cluster.wait_for_leader("orders") == 1
         assert "SegmentDeleted" in {event.event for event in await cluster.advance(days=8)}
 
@@ -162,6 +164,11 @@ def test_a_program_with_an_event_loop_uses_coroutines(live_home: object) -> None
     import asyncio
 
     asyncio.run(_use("coroutines"))
+
+
+def test_an_async_cluster_that_has_not_started_says_so() -> None:
+    with pytest.raises(UsageError, match="has not started"):
+        AsyncCluster.attach("x").rolling_restart().send(None)
 
 
 def test_coroutines_of_other_libraries_are_refused() -> None:
