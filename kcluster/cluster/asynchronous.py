@@ -43,12 +43,15 @@ class _Calls:
 
     def __init__(self) -> None:
         self._threads = ThreadPoolExecutor(CALLS_MAX, "kcluster")
+        self._is_open = True
         watch(self)
 
     def forked(self) -> None:
         self._threads = ThreadPoolExecutor(CALLS_MAX, "kcluster")
 
     async def run(self, function: Callable[P, T], *args: P.args, **given: P.kwargs) -> T:
+        if not self._is_open:
+            raise UsageError("this AsyncCluster has ended", "its `with` block is over")
         call = functools.partial(function, *args, **given)
         try:
             loop = asyncio.get_running_loop()
@@ -62,6 +65,7 @@ class _Calls:
 
     def close(self) -> None:
         """Wait for the end of calls that still run, and end the threads."""
+        self._is_open = False
         self._threads.shutdown()
 
 

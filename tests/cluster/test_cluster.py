@@ -158,6 +158,8 @@ async def _use(name: str) -> None:
             assert await admin.ids() == [1]
         assert await orders.leader() == await cluster.wait_for_leader("orders") == 1
         assert "SegmentDeleted" in {event.event for event in await cluster.advance(days=8)}
+    with pytest.raises(UsageError, match="has ended"):
+        await cluster.chaos("kill-leader")
 
 
 def test_a_program_with_an_event_loop_uses_coroutines(live_home: object) -> None:
