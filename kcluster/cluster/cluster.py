@@ -49,7 +49,8 @@ class Cluster(ClientMethods, BreakingMethods, MaintenanceMethods, WaitingMethods
     it. Timeouts are in seconds. Methods that take a process accept the id of a broker, or a
     role: `leader_of` or `follower_of` a partition such as "orders-0", `coordinator_of` a
     consumer group, or `controller=True`. They return the id of the process. For the controller
-    that is 0, or -2 if a broker has the id 0."""
+    that is 0, or -2 if a broker has the id 0. A wait that takes too long raises
+    `kcluster.cluster.ClusterTimeout`, which is a `TimedOut` and a `TimeoutError`."""
 
     _reader: ClassVar[Reader] = "python"
     """In whose words the errors of a start name the arguments."""

@@ -93,13 +93,19 @@ def reassign(
             "kcluster reassign --balance --dry-run",
         )
     rate = throttle_rate(throttle)
-    from kcluster.cluster.operations.reassign import choose_moves, partitions_named
+    from kcluster.cluster.operations.reassign import (
+        check_assignment,
+        choose_moves,
+        partitions_named,
+    )
 
     with reassigner_of(cluster, output_format) as reassigner:
         moves = []
         if is_plan:
             brokers = broker_ids(to), broker_ids(from_broker)
             assignment = None if file is None else _read(file)
+            if assignment and dry_run:  # Otherwise the controller refuses wrong replicas.
+                check_assignment(assignment, reassigner.image(), cluster)
             moves = choose_moves(reassigner, names or [], *brokers, replicas, assignment=assignment)
             reassigner.start(moves, rate, is_dry_run=dry_run)
             if dry_run:
