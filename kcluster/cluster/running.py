@@ -20,7 +20,7 @@ from kcluster.observe.clients import connected_clients
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.datadir.journal import read_events
 from kcluster.supervisor_client.control import BusClient, ControlClient
-from kcluster.supervisor_client.find import ClusterFile, read_cluster, security_dir
+from kcluster.supervisor_client.find import ClusterFile, holder, read_cluster, security_dir
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.monitoring import ClientConnection
 from kcluster.wire.security import Security
@@ -102,7 +102,8 @@ class RunningCluster(OfOneProcess):
 
     def _connect(self) -> Connections:
         # No reference leads back to this object, so that it is deleted with its last user.
-        return Connections(partial(ControlClient, *self._supervisor, self.directory))
+        supervisor = partial(holder, self.directory)
+        return Connections(partial(ControlClient, *self._supervisor, supervisor))
 
     @property
     def _control(self) -> ControlClient:

@@ -14,7 +14,6 @@ import itertools
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
-from pathlib import Path
 from typing import Any, Final, Self
 
 import msgspec
@@ -25,7 +24,6 @@ from kcluster.basics.forks import see_fork, watch
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import COORDINATOR
 from kcluster.errors import NotRunning, TimedOut
-from kcluster.supervisor_client.find import holder
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.events import ClusterEvent
@@ -117,11 +115,11 @@ class ControlClient(ZmqClient):
         endpoint: str,
         name: str = "",
         supervisor_pid: int | None = None,
-        directory: Path | None = None,
+        holder: Callable[[], int | None] | None = None,
     ) -> None:
-        """With `supervisor_pid`, the client notices at once when that process is stopped. With the
-        cluster's `directory`, requests raise SupervisorEnded at once when it has ended."""
-        self._directory = directory
+        """With `supervisor_pid`, the client notices at once when that process is stopped.
+        `holder` returns None when the supervisor has ended; requests then raise SupervisorEnded."""
+        self._holder = holder
         self.name = name
         self._pid = supervisor_pid or 0
         self._endpoint = endpoint
@@ -252,7 +250,7 @@ class ControlClient(ZmqClient):
         return response
 
     def _check_running(self) -> None:
-        if self._directory is not None and holder(self._directory) is None:
+        if self._holder is not None and self._holder() is None:
             what = f"cluster {self.name} is not running"
             raise SupervisorEnded(what, "its supervisor has ended", f"kcluster up -c {self.name}")
 

@@ -147,6 +147,10 @@ def test_a_plan_is_shown_carried_out_followed_and_cancelled(
     code, out, _ = run(four, "reassign", topic, "--replicas", "3", "-n", "-o", "json")
     assert code == 0
     assert replicas(four, topic) == before, "nothing is done yet"
+    wrong = json.loads(out)
+    wrong["partitions"][0]["replicas"] = [9]
+    file.write_text(json.dumps(wrong))
+    assert run(four, "reassign", "-f", str(file), "--dry-run")[0] == 4
     file.write_text(out)
     code, _, err = run(four, "reassign", "-f", str(file), "--throttle", "10K")
     assert code == 0, err
