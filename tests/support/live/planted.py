@@ -57,7 +57,9 @@ def _swap(records: list[Record]) -> None:
 
 
 def _alter(records: list[Record]) -> None:
-    records[0].timestamp += 1
+    """All timestamps move, so their deltas stay. A delta is a varint, whose size could change."""
+    for record in records:
+        record.timestamp += 1
 
 
 def _append_as_leader(was: Any) -> Any:
