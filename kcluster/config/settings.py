@@ -7,6 +7,7 @@ from collections.abc import Mapping
 import msgspec
 
 from kcluster.config.brokers import BROKER_SETTINGS, SYNONYMS
+from kcluster.config.releases import LIKE_KAFKA, release_of
 from kcluster.config.topics import TIMESTAMP_DIFFERENCE, TOPIC_SETTINGS
 from kcluster.config.values import LONG_MAX
 
@@ -26,6 +27,8 @@ class Settings:
         self, static: Mapping[str, str] | None = None, identity: Mapping[str, str] | None = None
     ) -> None:
         self.static = dict(static or {})
+        self.like_kafka = release_of(self.static.pop(LIKE_KAFKA, ""))
+        """The release of Apache Kafka that the cluster is like; None without `--like-kafka`."""
         self._static = {**_from_synonyms(self.static), **self.static}
         self.identity = dict(identity or {})
         """Settings that kcluster sets itself for each broker, such as `listeners` and `node.id`.

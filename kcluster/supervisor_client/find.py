@@ -81,6 +81,8 @@ class ClusterFile(msgspec.Struct):
     security: Security = Security()
     registry_port: int = 0
     """The port of the schema registry; 0 when the cluster has none."""
+    like_kafka: str = ""
+    """The release of Apache Kafka that the cluster is like, such as "3.9"; empty for none."""
 
     @property
     def hosts(self) -> list[str]:

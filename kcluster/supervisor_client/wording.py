@@ -52,6 +52,7 @@ OPTIONS: Final = {
     "listen": Words("--listen", "", ""),
     "containers": Words("--containers", "", ""),
     "first_id": Words("--first-id", "--first-id", "first_id"),
+    "like_kafka": Words("--like-kafka", "--like-kafka", "like_kafka"),
     "racks": Words("--racks", "--racks", "racks"),
     "topic": Words("--topic", "--topic", ""),
     "tls": Words("--tls", "--tls", "tls"),

@@ -41,6 +41,7 @@ from kcluster.cli.framework.start_options import (
     AdvertisedHost,
     Auth,
     BrokerConfigs,
+    LikeKafka,
     NewTopics,
     NoAuth,
     Racks,
@@ -87,6 +88,7 @@ def up(
         min=0,
         max=FIRST_ID_MAX,
     ),
+    like_kafka: LikeKafka = None,
     racks: Racks = None,
     host: str | None = option(
         "--host ADDRESS,...",
@@ -155,6 +157,7 @@ def up(
     kcluster up --brokers 5 --detach
     kcluster up --topic orders:6:3 -X log.retention.ms=60000
     kcluster up --brokers 6 --racks a,b,c
+    kcluster up --like-kafka 3.9    # fails as slowly as production does
     kcluster up --containers        # for clients in containers; see docs/clients.md
     kcluster up --tls --auth scram --acls
     kcluster up --schema-registry   # see docs/schema-registry.md
@@ -194,6 +197,7 @@ def up(
         "timeout_ms": milliseconds(timeout),
         "transport": transport,
         "first_id": first_id,
+        "like_kafka": like_kafka,
         "racks": None if racks is None else rack_names(racks, "kcluster up --racks a,b,c"),
         "has_tls": tls,
         "mechanisms": sasl_mechanisms(context, auth, no_auth),

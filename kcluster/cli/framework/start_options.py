@@ -28,6 +28,15 @@ Racks = Annotated[
     str | None, shared("--racks A,B,...", "Racks to which the brokers are assigned in turn.")
 ]
 
+LikeKafka = Annotated[
+    str | None,
+    shared(
+        "--like-kafka VERSION",
+        "Give a new cluster the APIs, defaults and slow failover of this release of Apache Kafka,"
+        " such as 3.9; see docs/like-kafka.md.",
+    ),
+]
+
 NewTopics = Annotated[
     list[str] | None,
     shared("--topic NAME[:PARTITIONS[:REPLICAS]]", "Create this topic; can be repeated."),

@@ -27,6 +27,7 @@ from random import Random
 import msgspec
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR, counted
+from kcluster.config.releases import LIKE_KAFKA
 from kcluster.core import traces
 from kcluster.core.turn import Event, Received, Send
 from kcluster.processes.datadir.journal import Journal
@@ -242,7 +243,7 @@ class Supervisor:
             port=broker.port if broker is not None else 0,
             rack=broker.rack if broker is not None else "",
             advertise=cluster.local_host if broker is not None else "",
-            options=cluster.options,
+            options={**cluster.options, LIKE_KAFKA: cluster.like_kafka},
             expected_brokers=[broker.id for broker in cluster.brokers],
             cluster_id=cluster.cluster_id,
             security=cluster.security,

@@ -64,6 +64,8 @@ class Up(msgspec.Struct, frozen=True, tag=True):
     """The racks over which brokers are spread in turn. With an empty list, brokers have no rack."""
     first_id: int | None = None
     """The id of the first broker of a new cluster; the others count up from it."""
+    like_kafka: str | None = None
+    """The version of Apache Kafka that a new cluster is like, as the user has written it."""
     has_tls: bool | None = None
     mechanisms: tuple[str, ...] | None = None
     """The SASL mechanisms; an empty tuple ends authentication."""
