@@ -10,6 +10,7 @@ from typing import Final
 
 from kcluster.config import unhonoured
 from kcluster.config.definition import Definition, table
+from kcluster.config.releases import LIKE_KAFKA
 from kcluster.config.topics import TOPIC_SETTINGS
 from kcluster.config.values import INT_MAX, LONG_MAX, Kind
 
@@ -47,6 +48,8 @@ _IDENTITY: Final = (
          doc="The id of this broker."),
     Definition("broker.rack", _S, None, refused="`kcluster up --racks` sets it.",
          doc="The rack of this broker."),
+    Definition(LIKE_KAFKA, _S, None, is_listed=False, refused="`kcluster up --like-kafka` sets it.",
+         doc="The release of Apache Kafka that the cluster is like (kcluster only)."),
     Definition("listener.security.protocol.map", _S,
          "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT",
          is_dynamic=True,

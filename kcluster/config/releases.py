@@ -11,7 +11,7 @@ Release = tuple[int, int]
 RELEASES: Final = ((3, 6), (3, 7), (3, 8), (3, 9), (4, 0), (4, 1), (4, 2), (4, 3))
 
 LIKE_KAFKA: Final = "like.kafka"
-"""The setting by which the supervisor tells the servers the release. Users cannot give it."""
+"""The setting by which the supervisor tells the servers the release."""
 
 
 def release_of(text: str) -> Release | None:

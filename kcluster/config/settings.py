@@ -27,7 +27,7 @@ class Settings:
         self, static: Mapping[str, str] | None = None, identity: Mapping[str, str] | None = None
     ) -> None:
         self.static = dict(static or {})
-        self.like_kafka = release_of(self.static.pop(LIKE_KAFKA, ""))
+        self.like_kafka = release_of(self.static.get(LIKE_KAFKA, ""))
         """The release of Apache Kafka that the cluster is like; None without `--like-kafka`."""
         self._static = {**_from_synonyms(self.static), **self.static}
         self.identity = dict(identity or {})

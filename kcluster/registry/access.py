@@ -61,7 +61,7 @@ class Gate:
     def __init__(self, directory: Path, cluster: ClusterFile) -> None:
         """Raises OSError when the cluster's certificate cannot be used."""
         self._cluster = cluster
-        self._settings = Settings(cluster.options)
+        self._settings = Settings(cluster.settings)
         security, files = cluster.security, security_dir(directory)
         self._owner = registry_token_file(files).read_bytes()
         # As in a broker, clients that use SASL show no certificate.

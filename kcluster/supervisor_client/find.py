@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from kcluster.basics.model import address_text
+from kcluster.config.releases import LIKE_KAFKA
 from kcluster.errors import InvalidInput, NotRunning, UsageError
 from kcluster.supervisor_client.listeners import OtherListener, local_host
 from kcluster.wire.security import Security
@@ -83,6 +84,11 @@ class ClusterFile(msgspec.Struct):
     """The port of the schema registry; 0 when the cluster has none."""
     like_kafka: str = ""
     """The release of Apache Kafka that the cluster is like, such as "3.9"; empty for none."""
+
+    @property
+    def settings(self) -> dict[str, str]:
+        """The settings with which the servers start: `options`, and `like_kafka`."""
+        return {**self.options, LIKE_KAFKA: self.like_kafka} if self.like_kafka else self.options
 
     @property
     def hosts(self) -> list[str]:

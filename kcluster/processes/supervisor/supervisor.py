@@ -27,7 +27,6 @@ from random import Random
 import msgspec
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR, counted
-from kcluster.config.releases import LIKE_KAFKA
 from kcluster.core import traces
 from kcluster.core.turn import Event, Received, Send
 from kcluster.processes.datadir.journal import Journal
@@ -243,7 +242,7 @@ class Supervisor:
             port=broker.port if broker is not None else 0,
             rack=broker.rack if broker is not None else "",
             advertise=cluster.local_host if broker is not None else "",
-            options={**cluster.options, LIKE_KAFKA: cluster.like_kafka},
+            options=cluster.settings,
             expected_brokers=[broker.id for broker in cluster.brokers],
             cluster_id=cluster.cluster_id,
             security=cluster.security,
