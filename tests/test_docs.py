@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.core.metadata.features import SUPPORTED
+from kcluster.core.metadata.features import supported
 from kcluster.sim.mutants.catalog import ALL_MUTANTS, INEXPRESSIBLE, reason, row
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec.types import VersionRange
@@ -50,7 +50,7 @@ def test_the_table_of_apis_is_that_of_the_code() -> None:
 def test_the_table_of_features_has_the_levels_of_the_code() -> None:
     text = (DOCS / "kafka-apis.md").read_text("utf-8")
     listed = dict(re.findall(r"^\| `([a-z.]+\.version)` \| ([\d-]+)", text, re.MULTILINE))
-    assert listed == {name: _range(levels) for name, levels in SUPPORTED.items()}
+    assert listed == {name: _range(levels) for name, levels in supported(None).items()}
 
 
 def test_the_simulator_page_lists_every_mutant_and_no_other() -> None:

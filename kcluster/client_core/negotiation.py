@@ -5,8 +5,9 @@
 
 A request is never lowered to a version that cannot carry what it asks (`needed_versions.py`).
 
-This is needed only over TCP; over ZeroMQ, client and broker are of the same release. The versions
-of a broker are forgotten when its connection is lost, because it may have been upgraded since.
+Over ZeroMQ, client and broker are of the same release, so this is needed there only for a cluster
+with `--like-kafka`. The versions of a broker are forgotten when its connection is lost, because it
+may have been upgraded since.
 
 Sources: KIP-35, KIP-511.
 """

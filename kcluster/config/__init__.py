@@ -11,6 +11,7 @@ Names, types, defaults and rules are those of Apache Kafka 4.3.
     altering    which settings of a broker a client may change while the cluster runs
     start       which settings `kcluster up -X` and configuration files may have
     releases    the releases of Apache Kafka that `--like-kafka` accepts
+    like_kafka  the settings and defaults that each of them has
     other_releases  the broker settings of Kafka 3.0 to 4.4 that 4.3 does not have
     users       the settings that name users; `principal_rules` and `java_patterns` read one of them
 

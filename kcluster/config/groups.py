@@ -88,9 +88,11 @@ CLIENT_METRICS_SETTINGS: Final = table(
 )
 
 
-def check_group_config(name: str, value: str) -> str:
+def check_group_config(
+    name: str, value: str, definitions: Mapping[str, Definition] = GROUP_SETTINGS
+) -> str:
     """The value of one setting, as Kafka shows it. Raises ApiError INVALID_CONFIG."""
-    definition = GROUP_SETTINGS.get(name)
+    definition = definitions.get(name)
     if definition is None:
         raise ApiError(ErrorCode.INVALID_CONFIG, f"Unknown group config name: {name}")
     parsed = definition.parse(value)

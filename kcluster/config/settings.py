@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Mapping
 
 import msgspec
 
-from kcluster.config.brokers import BROKER_SETTINGS, SYNONYMS
-from kcluster.config.releases import LIKE_KAFKA, release_of
+from kcluster.config.brokers import SYNONYMS
+from kcluster.config.like_kafka import definitions_of
+from kcluster.config.releases import LIKE_KAFKA, Release, release_of
 from kcluster.config.topics import TIMESTAMP_DIFFERENCE, TOPIC_SETTINGS
 from kcluster.config.values import LONG_MAX
 
@@ -29,6 +31,8 @@ class Settings:
         self.static = dict(static or {})
         self.like_kafka = release_of(self.static.get(LIKE_KAFKA, ""))
         """The release of Apache Kafka that the cluster is like; None without `--like-kafka`."""
+        self.definitions = definitions_of(self.like_kafka)
+        self._defaults = _defaults_of(self.like_kafka)
         self._static = {**_from_synonyms(self.static), **self.static}
         self.identity = dict(identity or {})
         """Settings that kcluster sets itself for each broker, such as `listeners` and `node.id`.
@@ -45,7 +49,7 @@ class Settings:
         for layer in (self.dynamic, self._static):
             if name in layer:
                 return layer[name]
-        return _DEFAULTS[name]
+        return self._defaults[name]
 
     def int(self, name: str) -> int:
         return int(self.text(name))
@@ -57,7 +61,7 @@ class Settings:
         """A setting of a topic. `overrides` are the settings of this topic."""
         if name in overrides:
             return overrides[name]
-        definition = TOPIC_SETTINGS[name]
+        definition = self.definitions.topics.get(name) or TOPIC_SETTINGS[name]
         return self.text(definition.synonym) if definition.synonym else definition.default or ""
 
     def topic_values(self, overrides: Mapping[str, str]) -> dict[str, str]:
@@ -137,11 +141,10 @@ def _from_synonyms(given: Mapping[str, str | None]) -> dict[str, str]:
     return found
 
 
-_GIVEN_DEFAULTS = {name: definition.default for name, definition in BROKER_SETTINGS.items()}
-_DEFAULTS = {
-    **{name: default or "" for name, default in _GIVEN_DEFAULTS.items()},
-    **_from_synonyms(_GIVEN_DEFAULTS),
-}
+@functools.cache
+def _defaults_of(release: Release | None) -> dict[str, str]:
+    given = {name: each.default for name, each in definitions_of(release).brokers.items()}
+    return {name: default or "" for name, default in given.items()} | _from_synonyms(given)
 
 
 class LogConfig(msgspec.Struct, frozen=True):

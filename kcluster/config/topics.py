@@ -135,9 +135,11 @@ TOPIC_SETTINGS: Final = table(
 )  # fmt: skip
 
 
-def check_topic_config(name: str, value: str) -> str:
+def check_topic_config(
+    name: str, value: str, definitions: Mapping[str, Definition] = TOPIC_SETTINGS
+) -> str:
     """The value of one setting, as Kafka shows it. Raises ApiError INVALID_CONFIG."""
-    definition = TOPIC_SETTINGS.get(name)
+    definition = definitions.get(name)
     if definition is None:
         raise ApiError(ErrorCode.INVALID_CONFIG, f"Unknown topic config name: {name}")
     return definition.parse(value)

@@ -156,6 +156,7 @@ def build_snapshot(
         _topic_settings(image) if image is not None else {},
         description.security,
         schema_registry=description.registry,
+        like_kafka=description.like_kafka or None,
     )
 
 

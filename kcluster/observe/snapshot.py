@@ -222,6 +222,8 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
     """None for a cluster that kcluster runs on this machine."""
     schema_registry: RegistryStatus | None = None
     """None when kcluster runs no schema registry for this cluster."""
+    like_kafka: str | None = None
+    """The release of Apache Kafka that the cluster is like (`--like-kafka`), such as "3.9"."""
 
     @property
     def is_healthy(self) -> bool:

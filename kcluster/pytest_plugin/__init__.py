@@ -48,6 +48,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help="The schema registry of the existing Kafka. Without it, tests that use one are"
         " skipped.",
     )
+    group.addoption(
+        "--kcluster-like-kafka",
+        metavar="VERSION",
+        help="Give the clusters the APIs, defaults and slow failover of this release of Apache"
+        " Kafka, such as 3.9.",
+    )
+    parser.addini("kcluster_like_kafka", "The default of --kcluster-like-kafka.")
     # Before pytest 8.4, options were text.
     number: Any = "int" if pytest.version_tuple >= (8, 4) else None
     parser.addini("kcluster_brokers", "Number of brokers of a cluster.", type=number, default=3)

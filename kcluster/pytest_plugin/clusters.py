@@ -28,6 +28,9 @@ from kcluster.errors import AuthenticationFailed, KclusterError, UsageError
 from kcluster.pytest_plugin.existing import ExistingKafka, skip, turn
 from kcluster.pytest_plugin.report import FailureReports
 from kcluster.pytest_plugin.shared import SharedCluster
+from kcluster.supervisor_client.find import recorded_cluster
+from kcluster.supervisor_client.like_kafka import check_release, checked_release
+from kcluster.supervisor_client.wording import worded_for
 
 SHARED_MAX: Final = 2
 """How many shared clusters run at the same time. Tests with different marks need different ones."""
@@ -51,6 +54,8 @@ class Clusters:
             "brokers": int(config.getini("kcluster_brokers")),
             "config": dict(map(_setting, config.getini("kcluster_config"))),
         }
+        if like := config.getoption("kcluster_like_kafka") or config.getini("kcluster_like_kafka"):
+            self._defaults["like_kafka"] = like
         if config.getini("kcluster_schema_registry"):
             self._defaults["schema_registry"] = True
         if schemas := config.getini("kcluster_schemas"):
@@ -158,6 +163,9 @@ def _of_run(defaults: Arguments) -> ClusterOfRun:
     assert cluster is not None
     try:
         _check_configs(cluster, defaults["config"])
+        with worded_for("run"):
+            wanted = checked_release(defaults.get("like_kafka"))
+            check_release(recorded_cluster(cluster.name)[1], wanted)
         wants_registry = "schema_registry" in defaults or "schemas" in defaults
         if wants_registry and not cluster.client_settings().registry_url:
             raise UsageError(

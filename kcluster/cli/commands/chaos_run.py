@@ -12,6 +12,7 @@ from kcluster.cli.commands.run import check_program
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import Acks, AcksOption, Format, OutputFormat, milliseconds
 from kcluster.cli.framework.parameters import argument, option
+from kcluster.cli.framework.start_options import LikeKafka
 from kcluster.cli.reports.verdict import VerdictFormat, VerdictOutput, command_of, exit_code, show
 from kcluster.errors import EXIT_CHECK_FAILED
 
@@ -28,6 +29,7 @@ def run(
         envvar="KCLUSTER_CLUSTER",
     ),
     brokers: int = option("-n, --brokers N", "Brokers of a new one.", 3, min=1, max=64),
+    like_kafka: LikeKafka = None,
     duration: str | None = option(
         "--duration TIME",
         "How long it lasts. By default, until the program ends, or as the scenario says.",
@@ -54,6 +56,7 @@ def run(
     \b
     kcluster chaos run kill-leader
     kcluster chaos run split --duration 1m --seed 7
+    kcluster chaos run kill-leader --like-kafka 4.3 -- ./my-service
     kcluster chaos run flaky-answers --min-faults 4 -- ./my-service --once
     """
     from kcluster.tools.chaos.scenarios import run as engine
@@ -66,6 +69,7 @@ def run(
         seed=seed,
         cluster=cluster,
         brokers=brokers,
+        like_kafka=like_kafka,
         program=program or [],
         duration_ms=milliseconds(duration) if duration else None,
         min_faults=min_faults,

@@ -172,6 +172,7 @@ def _report(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
         (snapshot.health.upper(), style),
         f"  brokers {running}/{len(snapshot.brokers)}",
         _controller(snapshot),
+        f"  like Kafka {snapshot.like_kafka}" if snapshot.like_kafka else "",
         f"  clock {time_text(snapshot.clock_ahead_ms)} ahead" if snapshot.clock_ahead_ms else "",
     )
     parts: list[Any] = [head, styled(f"bootstrap {snapshot.bootstrap}")]

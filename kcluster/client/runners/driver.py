@@ -65,8 +65,8 @@ class Transport(Protocol):
 
     @property
     def is_ours(self) -> bool:
-        """Whether all brokers are of the same kcluster release as this client. The versions that
-        they support are then known without an ApiVersions request."""
+        """Whether all brokers are of the same kcluster release as this client, and were started
+        without `--like-kafka`. Their versions are then known without an ApiVersions request."""
         ...
 
     def brokers(self) -> list[int]:

@@ -111,7 +111,7 @@ def by_name(cluster: str) -> Transport:
 
 def over_bus(control: ControlClient, on_close: Callable[[], None] = lambda: None) -> Transport:
     """A transport to the brokers of this supervisor. Raises UsageError when none is running."""
-    transport = BusTransport(control.states, on_close)
+    transport = BusTransport(control.states, on_close, is_ours=not control.describe().like_kafka)
     if not transport.brokers():
         transport.close()
         raise NotRunning(

@@ -43,14 +43,15 @@ class _Connection:
 class BusTransport:
     """The `Transport` to a cluster of this machine. See `driver.Transport` for its methods."""
 
-    is_ours = True
-
     def __init__(
         self,
         processes: Callable[[], Sequence[bus.ProcessState]],
         on_close: Callable[[], None] = lambda: None,
+        *,
+        is_ours: bool = True,
     ) -> None:
         """`processes` asks the supervisor for the state of each process."""
+        self.is_ours = is_ours
         self._processes = processes
         self._on_close = on_close
         self._context = ClientContext()

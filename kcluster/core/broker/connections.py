@@ -22,11 +22,12 @@ import msgspec
 from kcluster.basics.model import java_address
 from kcluster.core.broker.connection import Connection, Gate, OpenRequest
 from kcluster.core.turn import ON_THE_BUS, Buffer, Files, Origin, Part, Span, Turn
-from kcluster.wire.apis import APIS
+from kcluster.errors import ErrorCode
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import RequestHeader, response_frame
 from kcluster.wire.codec.message import Message, encode_parts
+from kcluster.wire.messages.api_versions import ApiVersionsResponse
 
 if TYPE_CHECKING:
     from kcluster.config import Settings
@@ -118,7 +119,9 @@ class Call(msgspec.Struct, eq=False):
             response = self.restriction.of(response)
         header = self.header
         version = header.api_version
-        if not APIS[header.api_key].serves(version):
+        if isinstance(response, ApiVersionsResponse) and (
+            response.error_code == ErrorCode.UNSUPPORTED_VERSION or not header.api.serves(version)
+        ):
             # Only ApiVersions gets a response in a version that is not supported (KIP-511).
             version = 0
         if self.metered is not None:

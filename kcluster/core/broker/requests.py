@@ -63,7 +63,9 @@ def serve(
     closed instead, and the result is True.
     """
     try:
-        header, position = parse_request_header(frame)
+        # Other brokers use the latest versions, also in a cluster that is like an earlier Kafka.
+        apis = APIS if connection.number == OTHER_BROKER else broker.state.apis
+        header, position = parse_request_header(frame, apis)
         handler = handler_of(header.api_key)
         call = Call(broker.connections, connection, header, frame[position:])
         if connection.client_id is None:
@@ -72,7 +74,7 @@ def serve(
             metered = broker.quotas.of(header.client_id, connection.user)
             if metered is not None:
                 call.meter(metered, len(frame))
-        api = APIS[header.api_key]
+        api = apis[header.api_key]
         if api.key in (SHARE_FETCH, SHARE_ACKNOWLEDGE):
             objects = min(objects + LIMITS.acknowledgement_objects, LIMITS.request_objects)
         if api.serves(header.api_version):

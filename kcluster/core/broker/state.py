@@ -9,7 +9,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.basics.model import TopicPartition
+from kcluster.core.metadata.features import levels
 from kcluster.core.metadata.image import ClusterImage
+from kcluster.wire.offered_apis import offered_apis
 from kcluster.wire.security import Security
 
 if TYPE_CHECKING:
@@ -27,6 +29,8 @@ class BrokerState:
         that this broker opens to leaders. Each incarnation has a range of its own. Otherwise a late
         response to the previous incarnation could be taken for one to this incarnation."""
         self.settings = settings
+        self.apis = offered_apis(settings.like_kafka)
+        """The APIs that clients may use, by key."""
         self.files = files
         self.security = Security()
         self.lag_max_ms = settings.int("replica.lag.time.max.ms")
@@ -57,3 +61,8 @@ class BrokerState:
     def may_serve(self) -> bool:
         """Whether the broker serves clients now."""
         return self.is_ready and not self.awaits_confirmation
+
+    @property
+    def features(self) -> dict[str, int]:
+        """The present level of each feature that the cluster has."""
+        return levels(self.image.features, self.settings.like_kafka)

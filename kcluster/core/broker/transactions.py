@@ -87,6 +87,7 @@ class Transactions(CoordinatorTopic["TransactionShard"]):
         settings = TransactionSettings(
             max_timeout_ms=state.settings.int("transaction.max.timeout.ms"),
             expiration_ms=state.settings.int("transactional.id.expiration.ms"),
+            like_kafka=state.settings.like_kafka,
         )
         return TransactionShard(
             log,

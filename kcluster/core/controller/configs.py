@@ -10,11 +10,11 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from kcluster.config import BROKER_SETTINGS, TOPIC_SETTINGS, Settings, check_topic_config
+from kcluster.config import Settings, check_topic_config
 from kcluster.config.altering import check_broker_change
 from kcluster.config.brokers import synonyms_of
 from kcluster.config.definition import Definition
-from kcluster.config.groups import GROUP_SETTINGS, check_group_config, check_group_together
+from kcluster.config.groups import check_group_config, check_group_together
 from kcluster.config.topics import check_topic_together
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
@@ -24,7 +24,6 @@ from kcluster.core.metadata.image import (
     CLIENT_METRICS_RESOURCE,
     GROUP_RESOURCE,
     TOPIC_RESOURCE,
-    ClusterImage,
 )
 from kcluster.errors import ApiError, ErrorCode
 
@@ -40,8 +39,9 @@ _UNCONFIGURED = {
 }
 
 
-def check_resource(image: ClusterImage, resource: int, name: str) -> None:
+def check_resource(context: DecisionContext, resource: int, name: str) -> None:
     """Raises ApiError when the resource does not exist or has no settings."""
+    image = context.image
     if resource == TOPIC_RESOURCE:
         if not name:
             raise ApiError(ErrorCode.INVALID_REQUEST, "Default topic resources are not allowed.")
@@ -54,7 +54,7 @@ def check_resource(image: ClusterImage, resource: int, name: str) -> None:
             raise ApiError(
                 ErrorCode.BROKER_ID_NOT_REGISTERED, f"Broker '{name}' is not registered."
             )
-    elif resource == GROUP_RESOURCE:
+    elif resource == GROUP_RESOURCE and context.settings.definitions.groups:
         if not name:
             raise ApiError(ErrorCode.INVALID_REQUEST, "Default group resources are not allowed.")
     elif resource in _UNCONFIGURED:
@@ -67,12 +67,13 @@ def check_resource(image: ClusterImage, resource: int, name: str) -> None:
         raise ApiError(ErrorCode.INVALID_REQUEST, f"Unknown resource type {resource}")
 
 
-def definition_of(resource: int, key: str) -> Definition | None:
-    definitions = {TOPIC_RESOURCE: TOPIC_SETTINGS, GROUP_RESOURCE: GROUP_SETTINGS}
-    return definitions.get(resource, BROKER_SETTINGS).get(key)
+def definition_of(settings: Settings, resource: int, key: str) -> Definition | None:
+    known = settings.definitions
+    definitions = {TOPIC_RESOURCE: known.topics, GROUP_RESOURCE: known.groups}
+    return definitions.get(resource, known.brokers).get(key)
 
 
-def check_config(resource: int, name: str, key: str, value: str) -> str:
+def check_config(settings: Settings, resource: int, name: str, key: str, value: str) -> str:
     """The value in the form in which it is stored. Raises ApiError when it is invalid."""
     if len(value) > LONGEST_VALUE:
         raise ApiError(
@@ -81,9 +82,9 @@ def check_config(resource: int, name: str, key: str, value: str) -> str:
             f" {LONGEST_VALUE} bytes.",
         )
     if resource == TOPIC_RESOURCE:
-        return check_topic_config(key, value)
+        return check_topic_config(key, value, settings.definitions.topics)
     if resource == GROUP_RESOURCE:
-        return check_group_config(key, value)
+        return check_group_config(key, value, settings.definitions.groups)
     if name and key in CLUSTER_WIDE_ONLY:
         # Kafka also refuses this for min.insync.replicas, with another message.
         raise ApiError(
@@ -123,7 +124,7 @@ def alter_each(
                 raise ApiError(ErrorCode.INVALID_REQUEST, "Each resource must appear at most once.")
             if len({config.name for config in entry.configs}) < len(entry.configs):
                 raise ApiError(ErrorCode.INVALID_REQUEST, "Error due to duplicate config keys")
-            check_resource(context.image, resource, name)
+            check_resource(context, resource, name)
             changes = changes_of(context, entry)
             after = {**context.image.overrides(resource, name), **changes}
             check_together(
@@ -169,7 +170,7 @@ _TOPIC_CONFIG, _DYNAMIC_DEFAULT, _STATIC, _DEFAULT = 1, 3, 4, 5
 def effective_configs(settings: Settings, overrides: dict[str, str]) -> list[tuple[str, str, int]]:
     """(name, value, source) of each setting of a topic, sorted by name."""
     found = []
-    for name, definition in sorted(TOPIC_SETTINGS.items()):
+    for name, definition in sorted(settings.definitions.topics.items()):
         if not definition.is_listed and name not in overrides:
             continue
         source = _DEFAULT

@@ -1,34 +1,44 @@
-"""The features of this release and the levels that each may have (KIP-584).
+"""The features of a cluster and the levels that each may have (KIP-584).
 
 Clients act on each feature that is advertised. It is therefore added to this list only when the
 cluster supports it: `streams.version` is missing for that reason. User interfaces derive the
 version of a cluster from `metadata.version`.
+
+`release` is the release of Apache Kafka that the cluster is like, or None.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
+from kcluster.config.releases import RELEASES, Release
+
+GROUP_VERSION: Final = "group.version"
 SHARE_VERSION: Final = "share.version"
 TRANSACTION_VERSION: Final = "transaction.version"
 
-FINALIZED: Final[dict[str, int]] = {"group.version": 1, "metadata.version": 30}
-"""Features whose level is the same in every cluster and cannot be changed: the consumer protocol
-(KIP-848), and the metadata version of Apache Kafka 4.3 (`MetadataVersion.IBP_4_3_IV0`)."""
-
-SUPPORTED: dict[str, tuple[int, int]] = {
-    **{name: (level, level) for name, level in FINALIZED.items()},
-    SHARE_VERSION: (0, 1),
-    TRANSACTION_VERSION: (1, 2),
-}
-"""{name: (lowest, highest) level}. Level 0 means that the feature is not used."""
-
-_DEFAULTS: Final = {SHARE_VERSION: 1, TRANSACTION_VERSION: 2}
-"""The levels until a client changes them, also in a cluster of an earlier release. All processes of
-a cluster run the same release, so all brokers know them."""
+_METADATA_VERSIONS: Final = {
+    (3, 6): 14, (3, 7): 19, (3, 8): 20, (3, 9): 21, (4, 0): 25, (4, 1): 27, (4, 2): 29, (4, 3): 30,
+}  # fmt: skip
+"""The level of `metadata.version` in a new cluster of each release (`MetadataVersion`)."""
 
 
-def levels(changed: dict[str, int]) -> dict[str, int]:
-    """The levels of all features in a cluster whose metadata log contains the levels `changed`."""
-    present = _DEFAULTS | changed | FINALIZED
-    return {name: level for name, level in present.items() if name in SUPPORTED}
+def supported(release: Release | None) -> dict[str, tuple[int, int]]:
+    """{name: (lowest, highest) level}. Level 0 means that the feature is not used."""
+    release = release or RELEASES[-1]
+    features = {"metadata.version": (_METADATA_VERSIONS[release],) * 2}
+    if release >= (4, 0):  # KIP-848, KIP-890
+        features |= {GROUP_VERSION: (1, 1), TRANSACTION_VERSION: (1, 2)}
+    if release >= (4, 1):  # KIP-932
+        features[SHARE_VERSION] = (0, 1)
+    return features
+
+
+def levels(changed: dict[str, int], release: Release | None) -> dict[str, int]:
+    """The levels of all features in a cluster whose metadata log contains the levels `changed`.
+
+    Until a client changes it, a feature has its highest level, also in a directory of an earlier
+    kcluster. All processes of a cluster run the same kcluster, so all brokers know that level."""
+    if release == (4, 1):  # Share groups are a preview there, which an administrator turns on.
+        changed = {SHARE_VERSION: 0} | changed
+    return {name: changed.get(name, high) for name, (_, high) in supported(release).items()}

@@ -28,11 +28,11 @@ def target_of(name: str) -> Cluster:
                 for id, report in request_broker_reports(servers, states).items()
             }
 
-        return Cluster(name, directory, brokers, image, replica_states, recorded.options)
+        return Cluster(name, directory, brokers, image, replica_states, recorded.settings)
     try:
         image = read_metadata(directory / "coordinator")
     except CorruptLogError as error:
         raise CheckFailed(
             "the metadata log is damaged", str(error), f"kcluster logs -c {name} coordinator",
         ) from error  # fmt: skip
-    return Cluster(name, directory, brokers, image, options=recorded.options)
+    return Cluster(name, directory, brokers, image, options=recorded.settings)

@@ -70,6 +70,8 @@ class Snapshot(msgspec.Struct, frozen=True):
     """The processes that did not run. They do not run after a restore either."""
     boot_id: str = ""
     """The id of the boot under which the snapshot was saved."""
+    like_kafka: str = ""
+    """As in cluster.json. `up --fresh` keeps the snapshots, and may choose another release."""
 
 
 # --- names and lists ----------------------------------------------------------------------

@@ -148,7 +148,7 @@ class Commands:
             os.getpid(),
             supervisor.phase,
             cluster.restart,
-            cluster.options,
+            cluster.settings,
             processes,
             supervisor.started_ms,
             process_table.cpu_ms(os.getpid()),

@@ -79,6 +79,7 @@ class Snapshots:
             supervisor.workdir.cluster.brokers,
             [id for id, process in processes.items() if process.state in ("killed", "stopped")],
             platform.boot_id(),
+            supervisor.workdir.cluster.like_kafka,
         )
         try:
             with self._standing_still():
@@ -144,6 +145,13 @@ class Snapshots:
         supervisor = self._supervisor
         directory = supervisor.workdir.directory
         snapshot = files.find_snapshot(directory, name)
+        if snapshot.like_kafka != (cluster := supervisor.workdir.cluster).like_kafka:
+            like = snapshot.like_kafka and f" --like-kafka {snapshot.like_kafka}"
+            raise UsageError(
+                f"snapshot {name} does not fit cluster {cluster.name}",
+                f"it was saved when the cluster had{like or ' no --like-kafka'}",
+                f"kcluster down -c {cluster.name}; kcluster up -c {cluster.name} --fresh{like}",
+            )
         ended = [id for id, process in supervisor.processes.items() if not process.is_active]
         try:
             files.prepare(directory, snapshot, platform.boot_id())

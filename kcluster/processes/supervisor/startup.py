@@ -21,7 +21,6 @@ import msgspec
 
 from kcluster.basics import extras
 from kcluster.basics.model import SUPERVISOR
-from kcluster.config.releases import RELEASES, release_of, release_text
 from kcluster.config.users import stored_warnings
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.processes.datadir import certificates
@@ -38,6 +37,7 @@ from kcluster.processes.supervisor.spawner import Spawner
 from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import ClusterFile, holder, locate, read_cluster
+from kcluster.supervisor_client.like_kafka import check_release, checked_release
 from kcluster.supervisor_client.wording import command, option, worded_for
 from kcluster.wire.bus import control as c
 from kcluster.wire.security import Security
@@ -113,7 +113,8 @@ def _run(up: c.Up, spawner: Spawner, more: bytes) -> int:
     """`more` is what the starter has written after its request."""
     starter = Starter()
     try:
-        up = _checked_release(checked_listeners(up))
+        up = checked_listeners(up)
+        up = msgspec.structs.replace(up, like_kafka=checked_release(up.like_kafka))
         workdir = _claim_or_join(up, starter)
     except UsageError as error:
         starter.write(c.Refused.of(error))
@@ -190,7 +191,7 @@ def _running(
         if control.describe().phase != "up":
             return None
     if not up.is_fresh:
-        _check_release(up, cluster)
+        check_release(cluster, up.like_kafka)
     differences = _differences(up, cluster)
     hint = _other_number(up, cluster) if len(differences) == 1 else ""
     return c.Running(up.name, str(directory), cluster.bootstrap, differences, hint)
@@ -208,7 +209,7 @@ def _claim(up: c.Up) -> Workdir:
     try:
         cluster = workdir.cluster
         _set_first_id(up, cluster)
-        _check_release(up, cluster)
+        check_release(cluster, up.like_kafka)
         cluster.like_kafka = up.like_kafka or cluster.like_kafka
         apply_listener_options(cluster, up)
         cluster.restart = up.restart if up.restart is not None else cluster.restart
@@ -271,31 +272,6 @@ def _set_first_id(up: c.Up, cluster: ClusterFile) -> None:
             command(name="OTHER", first_id=up.first_id),
         )
     cluster.first_id = up.first_id
-
-
-def _checked_release(up: c.Up) -> c.Up:
-    """The request with the release in place of a version such as 3.9.1. Raises InvalidInput."""
-    if up.like_kafka is None:
-        return up
-    if (release := release_of(up.like_kafka)) is None:
-        raise InvalidInput(
-            f"{option('like_kafka')} cannot be {up.like_kafka!r}",
-            f"kcluster can be like Apache Kafka {', '.join(map(release_text, RELEASES))}",
-            command(like_kafka=release_text(RELEASES[-1])),
-        )
-    return msgspec.structs.replace(up, like_kafka=release_text(release))
-
-
-def _check_release(up: c.Up, cluster: ClusterFile) -> None:
-    """Raises UsageError when the cluster exists, and is like another release or like none."""
-    if cluster.brokers and up.like_kafka not in (None, cluster.like_kafka):
-        like = cluster.like_kafka
-        created = f"like Kafka {like}" if like else f"without {option('like_kafka')}"
-        raise UsageError(
-            f"cluster {up.name} cannot become like Kafka {up.like_kafka}",
-            f"it was created {created}, and its internal topics, groups and configs depend on that",
-            command(name="OTHER", like_kafka=up.like_kafka),
-        )
 
 
 def _other_number(up: c.Up, cluster: ClusterFile) -> str:
@@ -389,6 +365,8 @@ async def _supervise(
         shown = [*notes(cluster), *stored_warnings(cluster.options), *workdir.notes]
         if cluster.security.text:
             shown.insert(0, f"security: {cluster.security.text}; for clients: kcluster env --help")
+        if cluster.like_kafka:
+            shown.insert(0, f"like Kafka {cluster.like_kafka}: see docs/like-kafka.md")
         if cluster.registry_url:
             shown.insert(0, f"schema registry: {cluster.registry_url}")
         directory = str(workdir.directory)

@@ -19,6 +19,7 @@ from typing import Literal
 
 import msgspec
 
+from kcluster.config.releases import LIKE_KAFKA
 from kcluster.errors import UsageError
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.faults import ActiveFault, Fault
@@ -340,6 +341,11 @@ class Description(msgspec.Struct, frozen=True, tag=True):
     faults: list[ActiveFault] = []
     security: Security = Security()
     registry: RegistryStatus | None = None
+
+    @property
+    def like_kafka(self) -> str:
+        """The release of Apache Kafka that the cluster is like; empty for none."""
+        return self.options.get(LIKE_KAFKA, "")
 
 
 class Moment(msgspec.Struct, frozen=True):

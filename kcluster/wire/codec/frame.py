@@ -13,7 +13,7 @@ Source: "Kafka protocol guide"; KIP-482, KIP-511.
 from __future__ import annotations
 
 import struct
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -54,16 +54,18 @@ class RequestHeader(msgspec.Struct, frozen=True, gc=False):
         return APIS[self.api_key]
 
 
-def parse_request_header(frame: memoryview) -> tuple[RequestHeader, int]:
+def parse_request_header(
+    frame: memoryview, apis: Mapping[int, Api] = APIS
+) -> tuple[RequestHeader, int]:
     """(header, position of the body) of a frame without its length prefix.
 
-    Raises RemoteProtocolError for a damaged header, and for an API or version that is not supported
+    Raises RemoteProtocolError for a damaged header, and for an API or version that is not in `apis`
     (Kafka then closes the connection). ApiVersions is accepted in any version, because the client
     learns the supported ones from the response. Its caller has to check the version.
     """
     try:
         key, version, correlation_id, length = _REQUEST.unpack_from(frame)
-        api = APIS.get(key)
+        api = apis.get(key)
         if api is None:
             raise RemoteProtocolError(f"no API has key {key}")
         if not api.serves(version) and not (key == API_VERSIONS and version >= 0):

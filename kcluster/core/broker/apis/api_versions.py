@@ -12,11 +12,12 @@ level is 0 are left out, because older clients cannot read them (KAFKA-17011).
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from kcluster.core.metadata.features import SUPPORTED, levels
+from kcluster.core.metadata.features import supported
 from kcluster.errors import ErrorCode
-from kcluster.wire.apis import API_VERSIONS, APIS
+from kcluster.wire.apis import API_VERSIONS, Api
 from kcluster.wire.messages.api_versions import (
     ApiVersion,
     ApiVersionsRequest,
@@ -36,43 +37,35 @@ _SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?\Z")
 def handle(
     broker: BrokerContext, call: Call, request: ApiVersionsRequest, turn: Turn
 ) -> ApiVersionsResponse:
-    version = call.header.api_version
-    if not APIS[API_VERSIONS].serves(version):
-        return unknown_version()
+    version, state = call.header.api_version, broker.state
+    if not state.apis[API_VERSIONS].serves(version):
+        own = _advertised([state.apis[API_VERSIONS]])
+        return ApiVersionsResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, api_keys=own)
     if version >= 3 and not (
         _SOFTWARE.match(request.client_software_name)
         and _SOFTWARE.match(request.client_software_version)
     ):
         return ApiVersionsResponse(error_code=ErrorCode.INVALID_REQUEST)
     call.connection.introduce(request.client_software_name, request.client_software_version)
-    features = {name: levels for name, levels in SUPPORTED.items() if levels[0] > 0 or version > 3}
     return ApiVersionsResponse(
-        api_keys=_api_keys(),
+        api_keys=_advertised(state.apis.values()),
         supported_features=[
             SupportedFeatureKey(name=name, min_version=low, max_version=high)
-            for name, (low, high) in sorted(features.items())
+            for name, (low, high) in sorted(supported(state.settings.like_kafka).items())
+            if low > 0 or version > 3
         ],
         # This epoch must never fall. The end of the metadata log has that property.
-        finalized_features_epoch=broker.state.image.next_offset,
+        finalized_features_epoch=state.image.next_offset,
         finalized_features=[
             FinalizedFeatureKey(name=name, min_version_level=level, max_version_level=level)
-            for name, level in sorted(levels(broker.state.image.features).items())
+            for name, level in sorted(state.features.items())
             if level > 0  # Kafka does not list a feature that is turned off.
         ],
     )
 
 
-def unknown_version() -> ApiVersionsResponse:
-    """The response to a request in an unknown version. It must be encoded in version 0."""
-    low, high = APIS[API_VERSIONS].advertised
-    return ApiVersionsResponse(
-        error_code=ErrorCode.UNSUPPORTED_VERSION,
-        api_keys=[ApiVersion(api_key=API_VERSIONS, min_version=low, max_version=high)],
-    )
-
-
-def _api_keys() -> list[ApiVersion]:
+def _advertised(apis: Iterable[Api]) -> list[ApiVersion]:
     return [
-        ApiVersion(api_key=key, min_version=api.advertised[0], max_version=api.advertised[1])
-        for key, api in sorted(APIS.items())
+        ApiVersion(api_key=api.key, min_version=api.advertised.low, max_version=api.advertised.high)
+        for api in apis
     ]

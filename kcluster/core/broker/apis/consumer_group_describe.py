@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from kcluster.core.broker import permitted_operations
 from kcluster.core.coordinators.groups.consumer.records import by_topic
+from kcluster.core.metadata.features import GROUP_VERSION
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.consumer_group_describe import (
     Assignment,
@@ -59,7 +60,11 @@ def handle(
     def respond(later: Turn, described: list[DescribedGroup]) -> None:
         call.respond(later, ConsumerGroupDescribeResponse(groups=described))
 
-    broker.groups.serve_each(turn, request.group_ids, describe, _refusal, respond, needs_id=True)
+    ids = request.group_ids
+    if GROUP_VERSION in broker.state.features:
+        broker.groups.serve_each(turn, ids, describe, _refusal, respond, needs_id=True)
+    else:  # as Kafka 3.8 and 3.9 respond by default
+        respond(turn, [_refusal(id, ErrorCode.UNSUPPORTED_VERSION) for id in ids])
 
 
 def _refusal(id: str, error: ErrorCode, message: str | None = None) -> DescribedGroup:

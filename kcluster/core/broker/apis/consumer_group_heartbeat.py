@@ -4,6 +4,9 @@ Versions 0-1. Version 1 adds subscriptions by regular expression, and member ids
 create themselves (KIP-1082). The response is sent when the state that it describes is committed to
 `__consumer_offsets`: see `core/coordinators/groups/consumer/heartbeat.py`. A new target assignment
 is computed at once, without Kafka's `group.consumer.assignment.interval.ms`.
+
+Kafka 3.7 to 3.9 advertise this API and respond with UNSUPPORTED_VERSION, unless their early access
+to KIP-848 is turned on. So does a cluster that is like one of them.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.core.coordinators.groups.consumer import heartbeat
+from kcluster.core.metadata.features import GROUP_VERSION
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.consumer_group_heartbeat import (
     ConsumerGroupHeartbeatRequest,
@@ -45,7 +49,9 @@ def handle(
         except ApiError as error:
             refuse(later, error.code, error.message)
 
-    if request.group_id:
+    if GROUP_VERSION not in broker.state.features:
+        refuse(turn, ErrorCode.UNSUPPORTED_VERSION)
+    elif request.group_id:
         broker.groups.serve(turn, request.group_id, beat, refuse)
     else:
         refuse(turn, ErrorCode.INVALID_REQUEST, "GroupId can't be empty.")

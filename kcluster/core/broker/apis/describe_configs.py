@@ -16,10 +16,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from kcluster.config import BROKER_SETTINGS, TOPIC_SETTINGS, Definition, Kind
+from kcluster.config import BROKER_SETTINGS, Definition, Kind
 from kcluster.config.altering import described_definition
 from kcluster.config.brokers import synonyms_of
-from kcluster.config.groups import CLIENT_METRICS_SETTINGS, GROUP_SETTINGS
+from kcluster.config.groups import CLIENT_METRICS_SETTINGS
 from kcluster.core.metadata.image import (
     BROKER_LOGGER_RESOURCE,
     BROKER_RESOURCE,
@@ -112,7 +112,7 @@ def _entries(broker: BrokerContext, resource: DescribeConfigsResource) -> Iterab
     if kind == BROKER_LOGGER_RESOURCE:
         _check_broker(broker, name)
         return ()
-    if kind == GROUP_RESOURCE:
+    if kind == GROUP_RESOURCE and broker.state.settings.definitions.groups:
         if not name:
             raise ApiError(ErrorCode.INVALID_REQUEST, "Group name must not be empty")
         return _of_group(broker, name)
@@ -152,7 +152,7 @@ def _check_broker(broker: BrokerContext, name: str) -> None:
 
 def _of_topic(broker: BrokerContext, topic: str) -> Iterator[Described]:
     overrides = broker.state.image.overrides(TOPIC_RESOURCE, topic)
-    for name, definition in TOPIC_SETTINGS.items():
+    for name, definition in broker.state.settings.definitions.topics.items():
         synonyms = broker_synonyms(broker, definition.synonym) if definition.synonym else []
         value: str | None = broker.state.settings.topic_text(name, overrides)
         if name in overrides:
@@ -165,7 +165,7 @@ def _of_topic(broker: BrokerContext, topic: str) -> Iterator[Described]:
 
 def _of_group(broker: BrokerContext, group: str) -> Iterator[Described]:
     overrides = broker.state.image.overrides(GROUP_RESOURCE, group)
-    for name, definition in GROUP_SETTINGS.items():
+    for name, definition in broker.state.settings.definitions.groups.items():
         default = definition.default or ""
         synonyms = [(name, default, DEFAULT)]
         if definition.synonym:
@@ -222,8 +222,9 @@ def broker_synonyms(broker: BrokerContext, name: str) -> list[Synonym]:
         for synonym in names
         if synonym in layer
     ]
+    definitions = broker.state.settings.definitions.brokers
     for synonym in names:
-        default = BROKER_SETTINGS[synonym].default if synonym in BROKER_SETTINGS else None
+        default = definitions[synonym].default if synonym in definitions else None
         if default is not None:
             synonyms.append((synonym, default, DEFAULT))
     while synonyms and synonyms[0][0] != name:

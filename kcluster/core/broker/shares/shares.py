@@ -15,7 +15,7 @@ from kcluster.core.broker.shares.sessions import OPENS, Session
 from kcluster.core.broker.shares.state_topic import StateTopic
 from kcluster.core.coordinators.groups.consumer.member import Part
 from kcluster.core.coordinators.groups.share.settings import ShareSettings, settings_of
-from kcluster.core.metadata.features import SHARE_VERSION, levels
+from kcluster.core.metadata.features import SHARE_VERSION
 from kcluster.core.metadata.image import GROUP_RESOURCE, ClusterImage
 from kcluster.core.purgatory import Deadlines, Later
 from kcluster.core.traces import Returned
@@ -87,7 +87,7 @@ class Shares:
 
     def check_enabled(self) -> None:
         """Raises ApiError when the feature `share.version` is turned off, as Kafka does."""
-        if not levels(self.state.image.features).get(SHARE_VERSION):
+        if not self.state.features.get(SHARE_VERSION):
             text = f"Share groups are turned off: the feature {SHARE_VERSION} has the level 0."
             raise ApiError(ErrorCode.UNSUPPORTED_VERSION, text)
 

@@ -25,5 +25,7 @@ def _changes(context: DecisionContext, entry: AlterConfigsResource) -> dict[str,
     refuse_nulls([config.name for config in entry.configs if config.value is None])
     changes: dict[str, str | None] = dict.fromkeys(context.image.overrides(resource, name))
     for config in entry.configs:
-        changes[config.name] = check_config(resource, name, config.name, config.value or "")
+        changes[config.name] = check_config(
+            context.settings, resource, name, config.name, config.value or ""
+        )
     return changes

@@ -109,7 +109,7 @@ def _configs(context: DecisionContext, topic: CreatableTopic) -> dict[str, str]:
             f"Null value not supported for topic configs: {','.join(nulls)}",
         )
     configs = {
-        name: check_config(TOPIC_RESOURCE, topic.name, name, value or "")
+        name: check_config(context.settings, TOPIC_RESOURCE, topic.name, name, value or "")
         for name, value in given.items()
     }
     check_together(context.settings, TOPIC_RESOURCE, configs)

@@ -51,14 +51,14 @@ def _value(
     """The new value of a setting, or None when its override is to be removed."""
     operation, value = config.config_operation, config.value or ""
     if operation == _SET:
-        return check_config(resource, name, config.name, value)
+        return check_config(context.settings, resource, name, config.name, value)
     if operation == _DELETE:
         return None
     if operation not in _VERBS:
         raise ApiError(
             ErrorCode.INVALID_REQUEST, f"There is no config operation {config.config_operation}."
         )
-    definition = definition_of(resource, config.name)
+    definition = definition_of(context.settings, resource, config.name)
     if definition is None or definition.kind is not Kind.LIST:
         raise ApiError(
             ErrorCode.INVALID_CONFIG,
@@ -70,7 +70,7 @@ def _value(
         items += [item for item in change if item not in items]
     else:
         items = [item for item in items if item not in change]
-    return check_config(resource, name, config.name, ",".join(items))
+    return check_config(context.settings, resource, name, config.name, ",".join(items))
 
 
 def _present(context: DecisionContext, resource: int, name: str, key: str) -> str:

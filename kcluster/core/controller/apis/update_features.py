@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
-from kcluster.core.metadata.features import SUPPORTED, levels
+from kcluster.core.metadata.features import levels, supported
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.update_features import (
     FeatureUpdateKey,
@@ -39,7 +39,7 @@ def decide(
         )
     if not request.validate_only:
         for update in updates:
-            if levels(context.image.features).get(update.feature, 0) != update.max_version_level:
+            if _level(context, update.feature) != update.max_version_level:
                 context.decision.add(r.FeatureChanged(update.feature, update.max_version_level))
     return UpdateFeaturesResponse(
         error_message=None,
@@ -49,16 +49,21 @@ def decide(
     )
 
 
+def _level(context: DecisionContext, name: str) -> int:
+    return levels(context.image.features, context.settings.like_kafka)[name]
+
+
 def _check(context: DecisionContext, update: FeatureUpdateKey, version: int) -> None:
     """Raises ApiError."""
     name, level = update.feature, update.max_version_level
-    if name not in SUPPORTED:
+    features = supported(context.settings.like_kafka)
+    if name not in features:
         raise ApiError(
             ErrorCode.INVALID_UPDATE_VERSION,
-            f"kcluster does not have the feature {name}; it has {', '.join(sorted(SUPPORTED))}.",
+            f"kcluster does not have the feature {name}; it has {', '.join(sorted(features))}.",
         )
-    low, high = SUPPORTED[name]
-    if (level != 0 or name in levels({})) and not low <= level <= high:
+    low, high = features[name]
+    if not low <= level <= high:
         raise ApiError(
             ErrorCode.INVALID_UPDATE_VERSION, f"{name} has levels {low} to {high}, not {level}."
         )
@@ -67,7 +72,7 @@ def _check(context: DecisionContext, update: FeatureUpdateKey, version: int) -> 
         kind = _SAFE_DOWNGRADE if update.allow_downgrade else _UPGRADE
     if kind not in (_UPGRADE, _SAFE_DOWNGRADE, _UNSAFE_DOWNGRADE):
         raise ApiError(ErrorCode.INVALID_REQUEST, f"There is no upgrade type {kind}.")
-    present = levels(context.image.features).get(name, 0)
+    present = _level(context, name)
     if level < present and kind == _UPGRADE:
         raise ApiError(
             ErrorCode.INVALID_UPDATE_VERSION,

@@ -20,6 +20,7 @@ import msgspec
 
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import TopicPartition
+from kcluster.config.releases import Release
 from kcluster.core import traces
 from kcluster.core.coordinators.shard import Done, Phase, Shard, ShardLog
 from kcluster.core.coordinators.transactions import records, transaction
@@ -62,6 +63,7 @@ class TransactionSettings(msgspec.Struct, frozen=True):
     max_timeout_ms: int = 900_000
     expiration_ms: int = 604_800_000
     """How long an id is kept that no producer uses."""
+    like_kafka: Release | None = None
 
 
 class Entry(msgspec.Struct, eq=False):
@@ -366,7 +368,7 @@ class TransactionShard(Shard):
 
     def _version(self) -> int:
         """The version of the protocol for what the coordinator does on its own."""
-        return levels(self._image().features)[TRANSACTION_VERSION]
+        return levels(self._image().features, self.settings.like_kafka).get(TRANSACTION_VERSION, 1)
 
     def _is_pending(self, entry: Entry) -> bool:
         """Whether the last record of an id is not committed yet."""

@@ -26,6 +26,7 @@ from kcluster.observe.files.verify_target import target_of
 from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.processes.worker import Interrupts
 from kcluster.supervisor_client.find import recorded_cluster
+from kcluster.supervisor_client.like_kafka import check_release, checked_release
 from kcluster.tools.chaos.load.load import Load, LoadPlan
 from kcluster.tools.chaos.reports import last_verdict
 from kcluster.tools.chaos.reports.report import AnomalyReport, Report
@@ -53,6 +54,8 @@ class ScenarioOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The name of a running cluster. None starts a new one, which ends with the run."""
     brokers: int = 3
     """The size of a new cluster."""
+    like_kafka: str | None = None
+    """The release of Apache Kafka that the cluster has to be like."""
     program: list[str] = []
     duration_ms: int | None = None
     """None lasts until the program ends, and without a program as long as the scenario says."""
@@ -156,11 +159,13 @@ def run_scenario_to_json(
 
 def _cluster(options: ScenarioOptions, scenario: Scenario) -> Cluster:
     if options.cluster is not None:
-        directory, _ = recorded_cluster(options.cluster)
+        directory, recorded = recorded_cluster(options.cluster)
+        check_release(recorded, checked_release(options.like_kafka))
         return ClusterOfRun(Run(str(directory), []))
     # What kcluster promises holds from two in-sync replicas on (docs/guarantees.md).
     config = {"min.insync.replicas": min(options.brokers, 2), **scenario.config}
-    return Cluster(options.brokers, config, name=f"chaos-{os.getpid()}")
+    like_kafka = checked_release(options.like_kafka)
+    return Cluster(options.brokers, config, name=f"chaos-{os.getpid()}", like_kafka=like_kafka)
 
 
 def _plan(options: ScenarioOptions, scenario: Scenario) -> LoadPlan:

@@ -12,8 +12,7 @@ from kcluster.core.broker.apis import (
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
 from kcluster.wire.apis import APIS
-from kcluster.wire.codec.message import decode, encode
-from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from kcluster.wire.messages.api_versions import ApiVersionsRequest
 from kcluster.wire.messages.describe_cluster import DescribeClusterRequest
 from kcluster.wire.messages.describe_configs import (
     DescribeConfigsRequest,
@@ -24,7 +23,7 @@ from kcluster.wire.messages.describe_topic_partitions import (
     DescribeTopicPartitionsRequest,
     TopicRequest,
 )
-from tests.support.core.broker.apis.fake_broker import EMPTY, FakeBroker, ask, image, led
+from tests.support.core.broker.apis.fake_broker import EMPTY, FakeBroker, FakeCall, ask, image, led
 
 # --- ApiVersions ----------------------------------------------------------------------------
 
@@ -47,7 +46,7 @@ def test_a_client_without_a_proper_software_name_is_refused(name: str) -> None:
 
 
 def test_an_unknown_version_gets_a_response_with_the_supported_versions() -> None:
-    response = decode(ApiVersionsResponse, encode(api_versions.unknown_version(), 0), 0)
+    response = api_versions.handle(FakeBroker(), FakeCall(18, 99), ApiVersionsRequest(), None)
     assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
     [only] = response.api_keys
     assert (only.api_key, only.min_version, only.max_version) == (18, 0, 4)

@@ -1,0 +1,109 @@
+"""The settings that brokers, topics and groups have in a cluster that is like a release of Kafka.
+
+The tables say how each release differs from the definitions in this package. Their source is what
+one broker of each release responds to DescribeConfigs and IncrementalAlterConfigs.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Mapping
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from kcluster.config.brokers import BROKER_SETTINGS
+from kcluster.config.definition import Definition
+from kcluster.config.groups import GROUP_SETTINGS
+from kcluster.config.releases import Release
+from kcluster.config.topics import TIMESTAMP_DIFFERENCE, TOPIC_SETTINGS
+from kcluster.config.values import LONG_MAX
+
+KAFKA_DEFAULTS: Final = {
+    "broker.heartbeat.interval.ms": "2000",
+    "broker.session.timeout.ms": "9000",
+    "group.consumer.min.heartbeat.interval.ms": "5000",
+    "group.consumer.min.session.timeout.ms": "45000",
+    "group.initial.rebalance.delay.ms": "3000",
+    "offsets.topic.num.partitions": "50",
+    "offsets.topic.segment.bytes": "104857600",
+    "replica.fetch.backoff.ms": "1000",
+    "share.coordinator.state.topic.num.partitions": "50",
+    "share.coordinator.state.topic.segment.bytes": "104857600",
+    "transaction.state.log.num.partitions": "50",
+    "transaction.state.log.segment.bytes": "104857600",
+}
+"""The defaults of all releases where kcluster has others. `default.replication.factor` is missing,
+because production has replicas. So are `max.connections` and `queued.max.request.bytes`, because
+Kafka's defaults leave the memory of a broker without a bound."""
+
+_BROKER_DEFAULTS_OF_KAFKA_3: Final = {"log.message.timestamp.after.max.ms": str(LONG_MAX)}
+"""Kafka 4.0 has changed these (KIP-1030)."""
+
+_TOPIC_SETTINGS_OF_KAFKA_3: Final = {
+    "message.downconversion.enable": "true",
+    "message.format.version": "3.0-IV1",
+    TIMESTAMP_DIFFERENCE: str(LONG_MAX),
+}
+"""Kafka 4.0 has removed these. The values are their defaults."""
+
+_ADDED: Final = {
+    (3, 8): "compression.gzip.level compression.lz4.level compression.zstd.level",
+    (3, 9): "remote.log.copy.disable remote.log.delete.on.disable",
+    (4, 0): """
+        consumer.heartbeat.interval.ms consumer.session.timeout.ms share.auto.offset.reset
+        share.heartbeat.interval.ms share.record.lock.duration.ms share.session.timeout.ms
+    """,
+    (4, 1): """
+        internal.segment.bytes share.isolation.level streams.heartbeat.interval.ms
+        streams.num.standby.replicas streams.session.timeout.ms
+    """,
+    (4, 2): "streams.initial.rebalance.delay.ms",
+    (4, 3): """
+        consumer.assignment.interval.ms share.assignment.interval.ms share.delivery.count.limit
+        share.partition.max.record.locks share.renew.acknowledge.enable
+        streams.assignment.interval.ms
+    """,
+    (4, 4): """
+        errors.deadletterqueue.group.enable max.decompressed.message.bytes remote.copy.lag.bytes
+        remote.copy.lag.ms
+    """,
+}
+"""The settings of topics and groups that each release has added."""
+
+
+class Definitions(msgspec.Struct, frozen=True):
+    """The settings that a cluster has, by name."""
+
+    brokers: Mapping[str, Definition]
+    topics: Mapping[str, Definition]
+    groups: Mapping[str, Definition]
+
+
+@functools.cache
+def definitions_of(release: Release | None) -> Definitions:
+    """The settings of a cluster that is like this release; for None, those of kcluster."""
+    if release is None:
+        return Definitions(BROKER_SETTINGS, TOPIC_SETTINGS, GROUP_SETTINGS)
+    missing = {name for since, names in _ADDED.items() if release < since for name in names.split()}
+    brokers, topics = _with_defaults(BROKER_SETTINGS, KAFKA_DEFAULTS), TOPIC_SETTINGS
+    if release < (4, 0):
+        brokers = _with_defaults(brokers, _BROKER_DEFAULTS_OF_KAFKA_3)
+        topics = _with_defaults(topics, _TOPIC_SETTINGS_OF_KAFKA_3)
+    else:
+        missing.update(_TOPIC_SETTINGS_OF_KAFKA_3)
+    return Definitions(
+        brokers,
+        {name: definition for name, definition in topics.items() if name not in missing},
+        {name: definition for name, definition in GROUP_SETTINGS.items() if name not in missing},
+    )
+
+
+def _with_defaults(
+    definitions: dict[str, Definition], defaults: Mapping[str, str]
+) -> dict[str, Definition]:
+    return definitions | {
+        name: replace(definitions[name], default=default, is_listed=True)
+        for name, default in defaults.items()
+    }

@@ -1,0 +1,67 @@
+"""The APIs and versions that a broker offers in a cluster that is like a release of Kafka.
+
+The source is what one broker of each release responds to ApiVersions. Kafka 3 also offers the old
+versions that 4.0 has removed (KIP-896); kcluster does not have them.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
+from kcluster.config.releases import Release
+from kcluster.wire.apis import APIS, Api
+from kcluster.wire.codec.types import HIGHEST, VersionRange
+
+_ADDED: Final[dict[Release, dict[str, int]]] = {
+    (3, 7): {
+        "Produce": 10, "Fetch": 16, "OffsetCommit": 9, "OffsetFetch": 9, "DescribeCluster": 1,
+        "ConsumerGroupHeartbeat": 0, "ListConfigResources": 0,
+    },
+    (3, 8): {
+        "Produce": 11, "FindCoordinator": 5, "ListGroups": 5, "InitProducerId": 5,
+        "AddPartitionsToTxn": 5, "AddOffsetsToTxn": 4, "EndTxn": 4, "TxnOffsetCommit": 4,
+        "ListTransactions": 1, "ConsumerGroupDescribe": 0, "DescribeTopicPartitions": 0,
+    },
+    (3, 9): {
+        "Fetch": 17, "ListOffsets": 9, "FindCoordinator": 6, "ApiVersions": 4, "DescribeQuorum": 2,
+    },
+    (4, 0): {
+        "Produce": 12, "ListOffsets": 10, "Metadata": 13, "DescribeGroups": 6, "EndTxn": 5,
+        "TxnOffsetCommit": 5, "UpdateFeatures": 2, "DescribeCluster": 2,
+        "ConsumerGroupHeartbeat": 1, "ConsumerGroupDescribe": 1,
+    },
+    (4, 1): {
+        "Produce": 13, "Fetch": 18, "AlterPartitionReassignments": 1, "ListTransactions": 2,
+        "ListConfigResources": 1, "ShareGroupHeartbeat": 1, "ShareGroupDescribe": 1,
+        "ShareFetch": 1, "ShareAcknowledge": 1, "DescribeShareGroupOffsets": 0,
+        "AlterShareGroupOffsets": 0, "DeleteShareGroupOffsets": 0,
+    },
+    (4, 2): {
+        "ListOffsets": 11, "OffsetCommit": 10, "OffsetFetch": 10, "WriteTxnMarkers": 2,
+        "ShareFetch": 2, "ShareAcknowledge": 2, "DescribeShareGroupOffsets": 1,
+    },
+    (4, 3): {"DescribeLogDirs": 5},
+}  # fmt: skip
+"""The version of each API that a release has added."""
+
+
+@functools.cache
+def offered_apis(release: Release | None) -> Mapping[int, Api]:
+    """The APIs by key, without the versions that later releases have added. None offers all."""
+    if release is None:
+        return APIS
+    later = [added for since, added in _ADDED.items() if release < since]
+    offered = {}
+    for key, api in APIS.items():
+        high = min([api.versions.high, *(added.get(api.name, HIGHEST) - 1 for added in later)])
+        if high >= api.versions.low:
+            offered[key] = replace(
+                api,
+                versions=VersionRange(api.versions.low, high),
+                advertised=VersionRange(api.advertised.low, high),
+            )
+    return offered
