@@ -25,7 +25,7 @@ _WITHOUT_EFFECT: Final = {
     "kcluster runs no Java virtual machine.": """
         heap.opts* opts* jvm.performance.opts* gc.log.opts* log4j.* jmx.*
     """,
-    "Share groups and the consumer protocol (KIP-848) are always enabled in kcluster.": """
+    "Share groups and the consumer protocol (KIP-848) depend only on `--like-kafka`.": """
         group.coordinator.new.enable group.share.enable
     """,
     "kcluster always has eligible leader replicas (KIP-966).": "eligible.leader.replicas.enable",

@@ -37,8 +37,8 @@ def test_a_topic_setting_of_any_release_is_taken() -> None:
 @pytest.mark.parametrize(
     ("name", "value", "says"),
     [
-        ("group.share.enable", "true", "always enabled"),
-        ("group.share.enable", "false", "always enabled"),
+        ("group.share.enable", "true", "--like-kafka"),
+        ("group.share.enable", "false", "--like-kafka"),
         ("zookeeper.connect", "zookeeper:2181", "no ZooKeeper"),
         ("num.replica.fetchers", "0", "one thread"),
         ("listener.name.internal.max.connections", "5", "All listeners"),

@@ -50,6 +50,14 @@ def test_the_fixtures_give_clusters_that_can_be_broken(run: Run) -> None:
     )
 
 
+def test_one_option_makes_the_clusters_like_a_release_of_kafka(
+    run: Run, pytester: pytest.Pytester
+) -> None:
+    pytester.makeini("[pytest]\nkcluster_brokers = 1\nkcluster_like_kafka = 4.0")
+    pytester.makepyfile("def test(kcluster): assert kcluster.status().like_kafka == '3.9'")
+    run(None, "--kcluster-like-kafka", "3.9.1").assert_outcomes(passed=1)
+
+
 @pytest.mark.long
 def test_the_configuration_of_pytest_gives_clusters_their_schemas(
     run: Run, pytester: pytest.Pytester

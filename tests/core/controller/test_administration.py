@@ -192,11 +192,6 @@ def update(p: Playbook, name: str, level: int, version: int = 1, **fields: Any) 
     return forward(p, request, version)
 
 
-@pytest.fixture
-def supported(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(features.SUPPORTED, "tea.version", (1, 3))
-
-
 @pytest.mark.parametrize("version", range(3))
 def test_a_feature_that_kcluster_lacks_is_refused(p: Playbook, version: int) -> None:
     response = update(p, "metadata.version", 20, version)
@@ -205,45 +200,48 @@ def test_a_feature_that_kcluster_lacks_is_refused(p: Playbook, version: int) -> 
     assert not p.image.features
 
 
-@pytest.mark.usefixtures("supported")
-def test_a_level_falls_only_when_the_request_allows_it(p: Playbook) -> None:
-    response = update(p, "tea.version", 3)
-    assert [(r.feature, r.error_code) for r in response.results] == [("tea.version", 0)]
-    assert p.image.features == {"tea.version": 3}
-    assert update(p, "tea.version", 2).error_code == ErrorCode.INVALID_UPDATE_VERSION
-    assert update(p, "tea.version", 2, upgrade_type=2).error_code == 0
-    assert update(p, "tea.version", 1, 0, allow_downgrade=True).error_code == 0
-    assert update(p, "tea.version", 0, 2, upgrade_type=3).error_code == 0
-    assert p.image.features == {"tea.version": 0}
+@pytest.mark.parametrize(
+    ("version", "allowed"),
+    [(0, {"allow_downgrade": True}), (1, {"upgrade_type": 2}), (2, {"upgrade_type": 3})],
+)
+def test_a_level_falls_only_when_the_request_allows_it(
+    p: Playbook, version: int, allowed: dict[str, Any]
+) -> None:
+    name = features.SHARE_VERSION
+    assert update(p, name, 0, version).error_code == ErrorCode.INVALID_UPDATE_VERSION
+    assert update(p, name, 0, version, **allowed).error_code == 0
+    assert p.image.features == {name: 0}
+    assert [(r.feature, r.error_code) for r in update(p, name, 1).results] == [(name, 0)]
+    assert p.image.features == {name: 1}
 
 
-@pytest.mark.usefixtures("supported")
 def test_a_dry_run_and_what_is_out_of_range_change_nothing(p: Playbook) -> None:
-    assert update(p, "tea.version", 2, validate_only=True).error_code == 0
-    assert update(p, "tea.version", 4).error_code == ErrorCode.INVALID_UPDATE_VERSION
-    assert update(p, "tea.version", 1, upgrade_type=0).error_code == ErrorCode.INVALID_REQUEST
+    name = features.SHARE_VERSION
+    assert update(p, name, 0, upgrade_type=2, validate_only=True).error_code == 0
+    assert update(p, name, 4).error_code == ErrorCode.INVALID_UPDATE_VERSION
+    assert update(p, name, 1, upgrade_type=0).error_code == ErrorCode.INVALID_REQUEST
     assert p.image.features == {}
 
 
 def test_the_protocol_of_transactions_can_be_chosen(p: Playbook) -> None:
     """Also in a cluster of an earlier release, whose metadata does not mention it."""
     name = "transaction.version"
-    assert features.levels(p.image.features)[name] == 2
+    assert features.levels(p.image.features, None)[name] == 2
     assert update(p, name, 1).error_code == ErrorCode.INVALID_UPDATE_VERSION
     assert update(p, name, 0, upgrade_type=3).error_code == ErrorCode.INVALID_UPDATE_VERSION
     for level, kind in ((1, 2), (2, 1)):
         assert update(p, name, level, upgrade_type=kind).error_code == 0
-        assert features.levels(p.image.features)[name] == level
+        assert features.levels(p.image.features, None)[name] == level
 
 
 def test_share_groups_can_be_turned_off_and_on(p: Playbook) -> None:
     name = features.SHARE_VERSION
-    assert features.levels(p.image.features)[name] == 1
+    assert features.levels(p.image.features, None)[name] == 1
     assert update(p, name, 0).error_code == ErrorCode.INVALID_UPDATE_VERSION
     assert update(p, name, 2).error_code == ErrorCode.INVALID_UPDATE_VERSION
     for level, kind in ((0, 2), (1, 1)):
         assert update(p, name, level, upgrade_type=kind).error_code == 0
-        assert features.levels(p.image.features)[name] == level
+        assert features.levels(p.image.features, None)[name] == level
 
 
 # --- UnregisterBroker -------------------------------------------------------------------------

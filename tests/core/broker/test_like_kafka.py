@@ -1,0 +1,168 @@
+"""The APIs, features and settings of a cluster that is like a release of Apache Kafka.
+
+The expected values are those of real brokers; `make test-kafkas` compares all of them.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from kcluster.config import BROKER_SETTINGS, TOPIC_SETTINGS, Settings
+from kcluster.config.groups import GROUP_SETTINGS
+from kcluster.config.like_kafka import KAFKA_DEFAULTS, definitions_of
+from kcluster.config.releases import RELEASES, release_of
+from kcluster.core.metadata import records as r
+from kcluster.core.metadata.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE
+from kcluster.errors import ErrorCode
+from kcluster.wire.apis import APIS
+from kcluster.wire.codec.message import decode
+from kcluster.wire.messages import incremental_alter_configs as alter
+from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from kcluster.wire.messages.consumer_group_describe import ConsumerGroupDescribeRequest
+from kcluster.wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
+from kcluster.wire.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResource
+from kcluster.wire.messages.metadata import MetadataRequest
+from kcluster.wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
+from kcluster.wire.offered_apis import offered_apis
+from tests.support.core.broker.stage import Stage
+from tests.support.core.controller.playbook import Playbook
+from tests.support.core.controller.topic_requests import forward
+
+HELLO = ApiVersionsRequest(client_software_name="a", client_software_version="1")
+
+
+def respond(stage, request, version):
+    stage[1].asks(request, version)
+    return stage[1].answer()
+
+
+def described(stage, kind, name):
+    resource = DescribeConfigsResource(resource_type=kind, resource_name=name)
+    request = DescribeConfigsRequest(resources=[resource])
+    [result] = respond(stage, request, 4).results
+    return result.error_code or {each.name: each.value for each in result.configs}
+
+
+@pytest.mark.parametrize("text", ["3.9", "3.9.1", "v3.9.0", " V3.9\r\n", "3.9.x"])
+def test_a_version_names_its_release(text):
+    assert release_of(text) == (3, 9)
+
+
+@pytest.mark.parametrize("text", ["", "3", "3.5", "3.90", "3.9.", "3,9", "7.6.0", "latest"])
+def test_other_versions_name_none(text):
+    assert release_of(text) is None
+
+
+def test_the_newest_release_offers_all_that_kcluster_has():
+    assert offered_apis(RELEASES[-1]) == APIS
+    assert definitions_of(RELEASES[-1]).groups == GROUP_SETTINGS
+
+
+@pytest.mark.parametrize(
+    ("release", "highest", "features"),
+    [
+        ("3.6", (9, 15, None, None), {"metadata": 14}),
+        ("3.7", (10, 16, 0, None), {"metadata": 19}),
+        ("3.9", (11, 17, 0, None), {"metadata": 21}),
+        ("4.0", (12, 17, 1, None), {"metadata": 25, "group": 1, "transaction": 2}),
+        ("4.1", (13, 18, 1, 1), {"metadata": 27, "group": 1, "transaction": 2}),
+        ("4.2", (13, 18, 1, 2), {"metadata": 29, "group": 1, "transaction": 2, "share": 1}),
+    ],
+)
+def test_api_versions_lists_what_the_release_has(release, highest, features):
+    """`highest` is for Produce, Fetch, ConsumerGroupHeartbeat and ShareFetch."""
+    response = respond(Stage(like_kafka=release), HELLO, 3)
+    listed = {api.api_key: api.max_version for api in response.api_keys}
+    assert tuple(listed.get(key) for key in (0, 1, 68, 78)) == highest
+    assert features == {
+        each.name.removesuffix(".version"): each.max_version_level
+        for each in response.finalized_features
+    }
+
+
+def test_a_later_version_of_api_versions_gets_the_range_in_version_0():
+    stage = Stage(like_kafka="3.6")
+    stage[1].asks(HELLO, 4)
+    [reply] = stage[1].replies
+    response = decode(ApiVersionsResponse, bytes(reply.parts[0])[8:], 0)
+    assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
+    assert [(api.api_key, api.max_version) for api in response.api_keys] == [(18, 3)]
+
+
+@pytest.mark.parametrize(
+    ("request_", "version"),
+    [(MetadataRequest(topics=[]), 13), (ConsumerGroupHeartbeatRequest(group_id="g"), 0)],
+)
+def test_a_request_that_the_release_lacks_closes_the_connection(request_, version):
+    stage = Stage(like_kafka="3.6")
+    stage[1].asks(request_, version)
+    assert (stage[1].closed, stage[1].answers()) == ([1], [])
+
+
+def test_kafka_3_9_advertises_the_consumer_protocol_and_refuses_it():
+    stage = Stage(like_kafka="3.9")
+    response = respond(stage, ConsumerGroupHeartbeatRequest(group_id="g"), 0)
+    assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
+    [group] = respond(stage, ConsumerGroupDescribeRequest(group_ids=["g"]), 0).groups
+    assert group.error_code == ErrorCode.UNSUPPORTED_VERSION
+
+
+def test_share_groups_of_kafka_4_1_are_off_until_their_feature_is_raised():
+    stage = Stage(like_kafka="4.1")
+    request = ShareGroupHeartbeatRequest(group_id="g", member_id="m", subscribed_topic_names=["t"])
+    assert respond(stage, request, 1).error_code == ErrorCode.UNSUPPORTED_VERSION
+    stage.dictate(r.FeatureChanged("share.version", 1))
+    assert respond(stage, request, 1).error_code == ErrorCode.NOT_COORDINATOR
+
+
+@pytest.mark.parametrize(
+    ("release", "kind", "name", "value", "error"),
+    [
+        ("3.7", TOPIC_RESOURCE, "compression.gzip.level", "5", ErrorCode.INVALID_CONFIG),
+        ("3.8", TOPIC_RESOURCE, "compression.gzip.level", "5", ErrorCode.NONE),
+        ("3.9", TOPIC_RESOURCE, "message.format.version", "3.0", ErrorCode.NONE),
+        ("4.0", TOPIC_RESOURCE, "message.format.version", "3.0", ErrorCode.INVALID_CONFIG),
+        ("4.3", TOPIC_RESOURCE, "remote.copy.lag.ms", "5", ErrorCode.INVALID_CONFIG),
+        ("", TOPIC_RESOURCE, "remote.copy.lag.ms", "5", ErrorCode.NONE),
+        ("3.9", GROUP_RESOURCE, "consumer.session.timeout.ms", "50000", ErrorCode.INVALID_REQUEST),
+        ("4.0", GROUP_RESOURCE, "consumer.session.timeout.ms", "50000", ErrorCode.NONE),
+        ("4.0", GROUP_RESOURCE, "consumer.session.timeout.ms", "9000", ErrorCode.INVALID_CONFIG),
+        ("4.2", GROUP_RESOURCE, "share.delivery.count.limit", "3", ErrorCode.INVALID_CONFIG),
+        ("4.3", GROUP_RESOURCE, "share.delivery.count.limit", "3", ErrorCode.NONE),
+    ],
+)
+def test_a_setting_is_accepted_where_the_release_accepts_it(release, kind, name, value, error):
+    playbook = Playbook(like_kafka=release)
+    playbook.join(1)
+    playbook.make_topic("t", [1])
+    config = alter.AlterableConfig(name=name, config_operation=0, value=value)
+    resource = alter.AlterConfigsResource(resource_type=kind, resource_name="t", configs=[config])
+    request = alter.IncrementalAlterConfigsRequest(resources=[resource])
+    assert forward(playbook, request, 1).responses[0].error_code == error
+
+
+def test_describe_configs_has_the_settings_and_defaults_of_the_release():
+    stage = Stage(like_kafka="3.6", offsets_topic_num_partitions="7")
+    stage.create([1])
+    [topic] = stage[1].core.image.topics
+    of_topic = described(stage, TOPIC_RESOURCE, topic)
+    assert of_topic["message.timestamp.after.max.ms"] == str(2**63 - 1)
+    assert of_topic["message.format.version"] == "3.0-IV1"
+    assert "compression.gzip.level" not in of_topic
+    of_broker = described(stage, BROKER_RESOURCE, "1")
+    assert of_broker["broker.session.timeout.ms"] == "9000"
+    assert of_broker["offsets.topic.num.partitions"] == "7"
+    assert described(stage, GROUP_RESOURCE, "g") == ErrorCode.INVALID_REQUEST
+
+
+def test_logs_have_the_bounds_of_timestamps_of_the_release():
+    of_3, of_4 = (Settings({"like.kafka": each}).log_config({}) for each in ("3.9", "4.0"))
+    assert (of_3.timestamp_after_max_ms, of_4.timestamp_after_max_ms) == (2**63 - 1, 3_600_000)
+
+
+def test_each_default_that_differs_from_kafka_is_replaced_or_kept_on_purpose():
+    kept = {"default.replication.factor", "max.connections", "queued.max.request.bytes"}
+    differing = {name: each.doc for name, each in BROKER_SETTINGS.items() if "(Kafka: " in each.doc}
+    assert differing.keys() == KAFKA_DEFAULTS.keys() | kept
+    assert all(f"(Kafka: {value})" in differing[name] for name, value in KAFKA_DEFAULTS.items())
+    assert not any("(Kafka: " in each.doc for each in TOPIC_SETTINGS.values())
