@@ -177,6 +177,7 @@ class Replicas(msgspec.Struct, eq=False):
             lower_recovery_point=self._checkpoints.lower_recovery_point,
             note_log_start=self._checkpoints.note_log_start,
             sync_tokens=self._sync_tokens,
+            is_like_kafka=self._state.settings.like_kafka is not None,
         )
 
     def _read_topic_id(self, directory: str) -> bytes | None:

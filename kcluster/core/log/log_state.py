@@ -61,15 +61,18 @@ class LogState:
         lower_recovery_point: Callable[[Turn, LogState, int], None] | None = None,
         note_log_start: Callable[[LogState], None] | None = None,
         sync_tokens: Iterator[int] | None = None,
+        is_like_kafka: bool = False,
     ) -> None:
         """`lower_recovery_point(turn, log, offset)` is called before the log is truncated below its
         checkpoints. They must have `offset` first, or a crash in between would look like damage.
         `note_log_start(log)` is called when the log start or the first segment may have changed.
-        `sync_tokens` must be shared by all logs that may ever have the same path."""
+        `sync_tokens` must be shared by all logs that may ever have the same path.
+        `is_like_kafka`: each record of a produced batch is validated (`validation.py`)."""
         self.tp = tp
         self.directory = directory
         self.files = files
         self.config = config
+        self.is_like_kafka = is_like_kafka
         self.lower_recovery_point = lower_recovery_point
         self.note_log_start = note_log_start
         self.log_start_offset = 0

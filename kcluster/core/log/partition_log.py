@@ -108,7 +108,7 @@ class PartitionLog(LogState):
             raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, self.failure)
         assert leader_epoch >= self.last_epoch, (self, leader_epoch)
         config = self.config
-        header = validate(batch, config, turn, self.tp, may_be_transactional)
+        header = validate(batch, config, turn, self.tp, may_be_transactional, self.is_like_kafka)
         max_timestamp, producer_id = header[Field.MAX_TIMESTAMP], header[Field.PRODUCER_ID]
         base_offset = self.log_end_offset
         last_offset = base_offset + header[Field.LAST_OFFSET_DELTA]

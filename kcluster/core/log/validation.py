@@ -11,7 +11,10 @@ Kafka reads the records of every batch. kcluster does so only in these cases (`_
     the header's largest timestamp is missing,  it is computed from the records, and written into
     too large, or less than the first one       the header
 
-The last case also corrects the batches of Sarama before 1.45.1 and of kafka-go's `Conn`, which
+With `--like-kafka`, the records of every batch are read, and so are the sizes of their values and
+headers.
+
+The third case also corrects the batches of Sarama before 1.45.1 and of kafka-go's `Conn`, which
 have -1 or 0 as largest timestamp. Kafka does the same (`DefaultRecordBatch.setMaxTimestamp`).
 
 Only the first `LIMITS.unpacked_batch_bytes` of a compressed batch are read, because the broker can
@@ -47,7 +50,7 @@ from kcluster.wire.records.batches import (
     TRANSACTIONAL,
     stamp,
 )
-from kcluster.wire.records.compression import TooLargeError
+from kcluster.wire.records.compression import DecompressionError, TooLargeError
 from kcluster.wire.records.skim import skim
 
 ZSTD: Final = 4
@@ -63,6 +66,7 @@ def validate(
     turn: Turn,
     tp: TopicPartition,
     may_be_transactional: bool = True,
+    is_like_kafka: bool = False,
 ) -> Header:
     """Check that `batch` is exactly one batch that may be appended. Returns its header. A wrong
     largest timestamp is corrected in place. Raises ApiError."""
@@ -109,7 +113,15 @@ def validate(
             ErrorCode.INVALID_RECORD,
             f"producer {producer_id} has epoch {producer_epoch} and sequence {base_sequence}",
         )
-    if (
+    if is_like_kafka:
+        header = _check_records(batch, header, config, turn, tp, is_like_kafka=True)
+        if size > config.segment_bytes:
+            # Kafka's UnifiedLog.append refuses a batch that fits into no segment.
+            raise ApiError(
+                ErrorCode.RECORD_LIST_TOO_LARGE,
+                f"the record batch has {size} bytes, segment.bytes is {config.segment_bytes}",
+            )
+    elif (
         max_timestamp < base_timestamp
         or max_timestamp <= 0
         or max_timestamp - turn.wall_ms + turn.clock.ahead_ms > config.timestamp_after_max_ms
@@ -122,13 +134,19 @@ def validate(
 
 
 def _check_records(
-    batch: memoryview, header: Header, config: LogConfig, turn: Turn, tp: TopicPartition
+    batch: memoryview,
+    header: Header,
+    config: LogConfig,
+    turn: Turn,
+    tp: TopicPartition,
+    *,
+    is_like_kafka: bool = False,
 ) -> Header:
     """Check the records of a batch. Returns the header with their largest timestamp. Raises
     ApiError; if a record lacks its key or has a timestamp out of range, InvalidRecords."""
     is_stamped = bool(header[Field.ATTRIBUTES] & LOG_APPEND_TIME)
     is_compacted = config.is_compacted
-    if config.is_log_append_time and not is_stamped and not is_compacted:
+    if config.is_log_append_time and not (is_stamped or is_compacted or is_like_kafka):
         # The log sets the timestamps of this topic.
         return header
     # Clients have the real time. Records from before a jump are older than their timestamps say.
@@ -137,8 +155,9 @@ def _check_records(
     largest = NO_TIMESTAMP
     refused: list[tuple[int, str]] = []
     code = ErrorCode.INVALID_RECORD
+    records = skim(header, batch, checks_fields=is_like_kafka)
     try:
-        for index, (delta, timestamp, has_key) in enumerate(skim(header, batch)):
+        for index, (delta, timestamp, has_key) in enumerate(records):
             if delta != index:
                 raise RemoteProtocolError("the offset deltas have gaps")
             if is_stamped:
@@ -169,6 +188,9 @@ def _check_records(
         if largest < header[Field.MAX_TIMESTAMP] <= latest:
             largest = header[Field.MAX_TIMESTAMP]
     except RemoteProtocolError as error:
+        if is_like_kafka and isinstance(error, DecompressionError):
+            # Kafka's DefaultRecordBatch raises an exception that has no error code of its own.
+            raise ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, str(error)) from None
         raise ApiError(ErrorCode.INVALID_RECORD, str(error)) from None
     if refused:
         raise InvalidRecords(refused, code)

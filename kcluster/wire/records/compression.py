@@ -50,6 +50,10 @@ class Compression(enum.IntEnum):
     ZSTD = 4
 
 
+class DecompressionError(RemoteProtocolError):
+    """The codec cannot read the compressed bytes of a batch."""
+
+
 class TooLargeError(RemoteProtocolError):
     """A batch is larger than the given limit after decompression. It need not be damaged."""
 
@@ -76,7 +80,7 @@ def compress(data: bytes | bytearray | memoryview, compression: Compression) -> 
 def decompress(
     data: bytes | bytearray | memoryview, compression: Compression, limit: int
 ) -> memoryview:
-    """Decompress `data` at once. Raises RemoteProtocolError if it is damaged, and TooLargeError if
+    """Decompress `data` at once. Raises DecompressionError if it is damaged, and TooLargeError if
     the result has more than `limit` bytes; use `piecewise.unpack` then."""
     view = memoryview(data)
     if compression == Compression.NONE:
@@ -111,7 +115,7 @@ def _decompress_growing(codec: Any, cramjam: Any, view: memoryview, limit: int) 
             written = codec.decompress_into(view, output)
         except (cramjam.DecompressionError, OSError, ValueError) as error:
             if "write whole buffer" not in str(error):
-                raise RemoteProtocolError(f"a compressed batch is damaged: {error}") from None
+                raise DecompressionError(f"a compressed batch is damaged: {error}") from None
         else:
             return memoryview(output)[:written]
         if room >= limit:
@@ -160,11 +164,11 @@ def _decompress_snappy(view: memoryview, cramjam: Any, limit: int) -> memoryview
     position = XERIAL_HEADER_BYTES
     while position < len(view):
         if len(view) - position < 4:
-            raise RemoteProtocolError("a snappy frame is cut short")
+            raise DecompressionError("a snappy frame is cut short")
         [size] = struct.unpack_from(">i", view, position)
         position += 4
         if not 0 <= size <= len(view) - position:
-            raise RemoteProtocolError(f"a snappy block of {size} bytes")
+            raise DecompressionError(f"a snappy block of {size} bytes")
         output += _decompress_block(view[position : position + size], cramjam, limit - len(output))
         position += size
     return memoryview(output)
@@ -180,7 +184,7 @@ def _decompress_block(block: memoryview, cramjam: Any, limit: int) -> bytearray:
         output = bytearray(size)
         written = cramjam.snappy.decompress_raw_into(block, output)
     except (cramjam.DecompressionError, OSError, ValueError) as error:
-        raise RemoteProtocolError(f"a compressed batch is damaged: {error}") from None
+        raise DecompressionError(f"a compressed batch is damaged: {error}") from None
     if written != size:
-        raise RemoteProtocolError("a snappy block is cut short")
+        raise DecompressionError("a snappy block is cut short")
     return output

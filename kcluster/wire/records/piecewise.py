@@ -29,6 +29,7 @@ from kcluster.wire.records.compression import (
     XERIAL_HEADER_BYTES,
     XERIAL_MAGIC,
     Compression,
+    DecompressionError,
     TooLargeError,
     decompress,
     lz4_frame,
@@ -178,8 +179,8 @@ def _pieces(data: Buffer, codec: Compression) -> Iterator[Buffer]:
             yield from _zstd(view)
 
 
-def _damaged(why: object) -> RemoteProtocolError:
-    return RemoteProtocolError(f"a compressed batch is damaged: {why}")
+def _damaged(why: object) -> DecompressionError:
+    return DecompressionError(f"a compressed batch is damaged: {why}")
 
 
 def _gzip(view: memoryview) -> Iterator[Buffer]:

@@ -6,6 +6,9 @@ memory. The broker serves no other request meanwhile, so there are limits
 (`LIMITS.unpacked_batch_bytes`, `unpacked_records`), beyond which TooLargeError is raised. A damaged
 batch raises RemoteProtocolError. Both can be raised after some of the records.
 
+With `checks_fields`, the sizes of values and headers are checked as well. One whole record is then
+in memory, and the headers of a batch are checked up to the same number as its records.
+
 The loop of `walk.py` would do, too. But it needs whole records in memory, so that a large value
 would take three times its size, and it takes a fifth longer for small records.
 
@@ -43,18 +46,22 @@ Skimmed = tuple[int, int, bool]
 ms since 1970; -1 for none."""
 
 
-def skim(header: Header, batch: Buffer) -> Iterator[Skimmed]:
+def skim(header: Header, batch: Buffer, *, checks_fields: bool = False) -> Iterator[Skimmed]:
     """The records of a whole batch, in order. Raises RemoteProtocolError unless their offset deltas
-    rise."""
+    rise. `checks_fields`: also unless key, value and headers fill each record exactly."""
     last_delta, base_timestamp = header[Field.LAST_OFFSET_DELTA], header[Field.BASE_TIMESTAMP]
     count = header[Field.RECORD_COUNT]
     size_of_all = len(batch)
+    is_too_long = count > LIMITS.unpacked_records and header[Field.ATTRIBUTES] & COMPRESSION_MASK
+    if is_too_long and not checks_fields:
+        raise TooLargeError(LIMITS.unpacked_batch_bytes)
+    headers_left = LIMITS.unpacked_records
     pieces = _pieces(header, batch)
     read_signed, read_signed_long = varint.read_signed, varint.read_signed_long
     body, start = b"", 0
     before = -1
     try:
-        for _ in range(count):
+        for _ in range(LIMITS.unpacked_records if is_too_long else count):
             if len(body) - start < HEAD_BYTES:
                 body, start = _next(body, start, pieces), 0
             # Varints of one and two bytes are read without function calls, which would take most
@@ -111,7 +118,14 @@ def skim(header: Header, batch: Buffer) -> Iterator[Skimmed]:
             elif at + 1 >= end:
                 raise RemoteProtocolError("a record without the length of its value")
             yield delta, timestamp, has_key
+            if checks_fields:
+                at += length if has_key else 1
+                if end > len(body):
+                    body, at, end = _next(body, at, pieces, end - at), 0, end - at
+                headers_left -= _check_fields(body, at, end, headers_left)
             start = end
+        if is_too_long:
+            raise TooLargeError(LIMITS.unpacked_batch_bytes)
         rest = _next(body, start, pieces)
     except IndexError:
         raise RemoteProtocolError("a record is cut short") from None
@@ -126,6 +140,30 @@ def times(header: Header, batch: Buffer) -> Iterator[tuple[int, int]]:
         yield header[Field.BASE_OFFSET] + delta, timestamp if stamped is None else stamped
 
 
+def _check_fields(body: bytes, at: int, end: int, headers_max: int) -> int:
+    """Check the value at `at` and the headers of a record that ends at `end` (exclusive), like
+    Kafka's DefaultRecord.readFrom. Returns the number of headers that were checked, which is 0 if
+    there are more than `headers_max`."""
+    count, at = varint.read_signed(body, _skip_field(body, at, -1))
+    if not 0 <= count <= end - at:
+        raise RemoteProtocolError(f"a record has no room for its value and {count} headers")
+    if count > headers_max:
+        return 0
+    for _ in range(count):
+        at = _skip_field(body, _skip_field(body, at, 0), -1)
+    if at != end:
+        raise RemoteProtocolError("a record's fields do not fill its length")
+    return count
+
+
+def _skip_field(body: bytes, at: int, least: int) -> int:
+    """The position after a field. `least` is its lowest valid size: -1 if it may be null."""
+    size, at = varint.read_signed(body, at)
+    if size < least:
+        raise RemoteProtocolError(f"a field of {size} bytes")
+    return at + size if size > 0 else at
+
+
 def _pieces(header: Header, batch: Buffer) -> Iterator[Buffer]:
     codec = header[Field.ATTRIBUTES] & COMPRESSION_MASK
     packed = memoryview(batch)[HEADER_BYTES:]
@@ -133,8 +171,6 @@ def _pieces(header: Header, batch: Buffer) -> Iterator[Buffer]:
         return iter((packed,))
     if codec > Compression.ZSTD:
         raise RemoteProtocolError(f"compression {codec} is not known")
-    if header[Field.RECORD_COUNT] > LIMITS.unpacked_records:
-        raise TooLargeError(LIMITS.unpacked_batch_bytes)
     limit = LIMITS.unpacked_batch_bytes
     try:
         return iter((decompress(packed, Compression(codec), min(WHOLE_BYTES, limit)),))
@@ -142,21 +178,23 @@ def _pieces(header: Header, batch: Buffer) -> Iterator[Buffer]:
         return unpack(packed, Compression(codec), limit)
 
 
-def _next(body: bytes, start: int, pieces: Iterator[Buffer]) -> bytes:
+def _next(body: bytes, start: int, pieces: Iterator[Buffer], least: int = HEAD_BYTES) -> bytes:
     """The decompressed bytes from `start` on, a position that may be beyond the end of `body`.
 
-    Returns at least HEAD_BYTES, or all that are left. Raises IndexError if `start` is beyond the
+    Returns at least `least` bytes, or all that are left. Raises IndexError if `start` is beyond the
     end of the batch."""
     skipped = max(start - len(body), 0)
-    rest = body[start:]
+    rest: list[Buffer] = [body[start:]]
+    size = len(rest[0])
     for piece in pieces:
         if skipped >= len(piece):
             skipped -= len(piece)
             continue
-        rest += bytes(piece[skipped:] if skipped else piece)
+        rest.append(piece[skipped:] if skipped else piece)
+        size += len(piece) - skipped
         skipped = 0
-        if len(rest) >= HEAD_BYTES:
+        if size >= least:
             break
     if skipped:
         raise IndexError
-    return rest
+    return b"".join(rest)

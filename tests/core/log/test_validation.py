@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Callable
 
 import pytest
@@ -11,7 +10,6 @@ from kcluster.config import LogConfig
 from kcluster.errors import ApiError, ErrorCode, InvalidRecords
 from kcluster.wire.records import skim
 from kcluster.wire.records.batches import (
-    HEADER,
     Record,
     build_batch,
     crc_of,
@@ -19,25 +17,7 @@ from kcluster.wire.records.batches import (
     read_records,
 )
 from kcluster.wire.records.compression import Compression
-from tests.support.core.log.bench import WALL_MS, Bench, batch
-
-FIELDS = (
-    "base_offset", "length", "leader_epoch", "magic", "crc", "attributes", "last_offset_delta",
-    "base_timestamp", "max_timestamp", "producer_id", "producer_epoch", "base_sequence", "count",
-)  # fmt: skip
-
-
-def forged(data: bytearray | None = None, **fields: int) -> bytearray:
-    """A batch with wrong header fields, but a correct CRC."""
-    data = data or batch(3)
-    values = list(HEADER.unpack_from(data))
-    for name, value in fields.items():
-        values[FIELDS.index(name)] = value
-    HEADER.pack_into(data, 0, *values)
-    if "crc" not in fields:
-        struct.pack_into(">I", data, 17, crc_of(data, 0, len(data)))
-    return data
-
+from tests.support.core.log.bench import WALL_MS, Bench, batch, forged
 
 REFUSED: dict[str, tuple[Callable[[], bytearray], ErrorCode]] = {
     "wrong crc": (lambda: forged(crc=1), ErrorCode.CORRUPT_MESSAGE),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno as errnos
+import struct
 
 from kcluster.basics.model import TopicPartition
 from kcluster.config import LogConfig
@@ -10,7 +11,7 @@ from kcluster.core.log.partition_log import Appended, PartitionLog, Restart
 from kcluster.core.log.retention import delete_files
 from kcluster.core.turn import Append, DiskOperation, Sync, Synced, Turn
 from kcluster.sim.disk import SimDisk
-from kcluster.wire.records.batches import Record, build_batch
+from kcluster.wire.records.batches import HEADER, Record, build_batch, crc_of
 
 TP = TopicPartition("orders", 0)
 DIRECTORY = "orders-0"
@@ -39,6 +40,24 @@ def batch(
             base_sequence=base_sequence,
         )
     )
+
+
+FIELDS = (
+    "base_offset", "length", "leader_epoch", "magic", "crc", "attributes", "last_offset_delta",
+    "base_timestamp", "max_timestamp", "producer_id", "producer_epoch", "base_sequence", "count",
+)  # fmt: skip
+
+
+def forged(data: bytearray | None = None, **fields: int) -> bytearray:
+    """A batch with wrong header fields, but a correct CRC."""
+    data = data or batch(3)
+    values = list(HEADER.unpack_from(data))
+    for name, value in fields.items():
+        values[FIELDS.index(name)] = value
+    HEADER.pack_into(data, 0, *values)
+    if "crc" not in fields:
+        struct.pack_into(">I", data, 17, crc_of(data, 0, len(data)))
+    return data
 
 
 class Bench:
