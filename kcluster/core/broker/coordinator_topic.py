@@ -18,7 +18,7 @@ import msgspec
 from kcluster.basics.model import TopicPartition
 from kcluster.core.broker.topic_creation import create_topics
 from kcluster.core.coordinators.placement import partition_of
-from kcluster.core.coordinators.shard import Done, Shard, ShardLog
+from kcluster.core.coordinators.shard import Done, Phase, Shard, ShardLog
 from kcluster.core.turn import Timer, Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire.messages.create_topics import (
@@ -143,6 +143,7 @@ class CoordinatorTopic(ABC, Generic[S]):
         self._pending_work = pending_work
         self._forwards = forwards
         self.name = name
+        self.is_like_kafka = state.settings.like_kafka is not None
         self.creation: str | None = None
         """The result of creating the topic: None before the first request for it, "" while there is
         no response, then an error."""
@@ -226,9 +227,12 @@ class CoordinatorTopic(ABC, Generic[S]):
         refuse: Callable[[Turn, ErrorCode], None],
     ) -> None:
         """Call `act` with the id's shard when that is loaded. `refuse` is called with the error
-        instead when this broker does not coordinate the id, or when `act` raises ApiError."""
+        instead when this broker does not coordinate the id, or when `act` raises ApiError.
+        With `--like-kafka`, a request does not wait until the shard is loaded."""
         shard = self.shard_of(id)
         if shard is None:
             refuse(turn, ErrorCode.NOT_COORDINATOR)
+        elif shard.phase is Phase.LOADING and self.is_like_kafka:
+            refuse(turn, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
         else:
             shard.serve(turn, act, refuse)

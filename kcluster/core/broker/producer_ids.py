@@ -2,6 +2,9 @@
 
 The broker requests another block when it has used all ids of the current one. When it ends, the
 remaining ids of its block are never used. There are 2^63 of them, and none is given twice.
+
+With `--like-kafka`, producers do not wait for the first block, but are refused meanwhile, as by
+Kafka's RPCProducerIdManager. That one requests each later block before it is needed.
 """
 
 from __future__ import annotations
@@ -54,6 +57,10 @@ class ProducerIds:
             self._next += 1
             done(turn, ErrorCode.NONE, self._next - 1)
             return
+        if self._state.settings.like_kafka and not self._end:
+            self._request_block(turn)
+            done(turn, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, -1)
+            return
         if self._deadlines.is_full:
             done(turn, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, -1)
             return
@@ -63,9 +70,14 @@ class ProducerIds:
         self.look(turn)
 
     def look(self, turn: Turn) -> None:
-        """Request a block if a producer waits, and the last request was `ASK_AGAIN_MS` ago. If two
-        blocks arrive because the first response was late, the second one is not used."""
-        if self._waiting and turn.now_ms - self._asked_ms >= ASK_AGAIN_MS:
+        """Request a block if a producer waits."""
+        if self._waiting:
+            self._request_block(turn)
+
+    def _request_block(self, turn: Turn) -> None:
+        """Request a block if the last request was `ASK_AGAIN_MS` ago. If two blocks arrive because
+        the first response was late, the second one is not used."""
+        if turn.now_ms - self._asked_ms >= ASK_AGAIN_MS:
             self._asked_ms = turn.now_ms
             self._request += 1
             self._outstanding.add(self._request)

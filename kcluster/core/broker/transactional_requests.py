@@ -7,7 +7,8 @@
 A transactional id is busy while its last record is being replicated, and until a decided
 transaction has its markers. That takes a few milliseconds. Kafka refuses requests meanwhile, and
 clients repeat them after 20 to 500 ms, which is most of the time of a short transaction. So a
-request waits here for up to `BUSY_MS` before it is refused.
+request waits here for up to `BUSY_MS` before it is refused. With `--like-kafka`, only those
+of brokers wait, because Kafka's brokers repeat them (`add.partitions.to.txn.retry.backoff.max.ms`).
 
 The requests for an id are served in the order of their arrival. librdkafka may abort a transaction
 before it knows whether a partition was added. If the abort came first, it would be refused with
@@ -117,7 +118,15 @@ class TransactionalRequests:
         """By transactional id, in the order of arrival."""
 
     def serve(
-        self, call: Call, turn: Turn, id: str, fenced_version: int, act: Act, respond: Respond
+        self,
+        call: Call,
+        turn: Turn,
+        id: str,
+        fenced_version: int,
+        act: Act,
+        respond: Respond,
+        *,
+        is_from_client: bool = True,
     ) -> None:
         """Serve the request of a transactional producer. `fenced_version` is the first version of
         its API with PRODUCER_FENCED. Before, the error is INVALID_PRODUCER_EPOCH (KIP-588)."""
@@ -128,6 +137,6 @@ class TransactionalRequests:
             respond(later, error, producer)
 
         queue = self.by_id.setdefault(id, deque())
-        TransactionalRequest(self, id, queue, act, respond_in_version, turn.now_ms + BUSY_MS).start(
-            turn
-        )
+        wait_ms = 0 if is_from_client and self.transactions.is_like_kafka else BUSY_MS
+        until_ms = turn.now_ms + wait_ms
+        TransactionalRequest(self, id, queue, act, respond_in_version, until_ms).start(turn)

@@ -121,7 +121,9 @@ def _serve(
         )
         respond(later, lambda tp: error or (ErrorCode.NONE if tp in added else missing))
 
-    broker.transactional_requests.serve(call, turn, id, FENCED_VERSION, act, done)
+    broker.transactional_requests.serve(
+        call, turn, id, FENCED_VERSION, act, done, is_from_client=is_from_client
+    )
 
 
 def _refusal(broker: BrokerContext, tp: TopicPartition, is_from_client: bool) -> ErrorCode:

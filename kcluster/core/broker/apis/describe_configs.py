@@ -51,6 +51,10 @@ STATIC: Final = 4
 DEFAULT: Final = 5
 GROUP_OVERRIDE: Final = 8
 
+MIN_ISR: Final = "min.insync.replicas"
+STORES_MIN_ISR: Final = (4, 1)
+"""From this release on, Kafka stores `MIN_ISR` as a setting of a new cluster (KIP-966)."""
+
 Synonym = tuple[str, str, int]
 """(name, value, source): one level at which a value for a setting is set."""
 
@@ -178,7 +182,7 @@ def _of_group(broker: BrokerContext, group: str) -> Iterator[Described]:
 
 
 def _of_cluster(broker: BrokerContext) -> Iterator[Described]:
-    for name, value in broker.state.image.overrides(BROKER_RESOURCE, "").items():
+    for name, value in _cluster_layer(broker).items():
         definition = described_definition(name)
         yield Described(
             definition, [(name, value, CLUSTER_OVERRIDE)], value, not definition.is_dynamic
@@ -204,9 +208,17 @@ def _layers(broker: BrokerContext) -> tuple[tuple[Mapping[str, str], int], ...]:
     identity = {name: value for name, value in state.settings.identity.items() if value}
     return (
         (state.image.overrides(BROKER_RESOURCE, str(state.broker_id)), BROKER_OVERRIDE),
-        (state.image.overrides(BROKER_RESOURCE, ""), CLUSTER_OVERRIDE),
+        (_cluster_layer(broker), CLUSTER_OVERRIDE),
         ({**state.settings.static, **identity}, STATIC),
     )
+
+
+def _cluster_layer(broker: BrokerContext) -> Mapping[str, str]:
+    """The settings for all brokers."""
+    settings, overrides = broker.state.settings, broker.state.image.overrides(BROKER_RESOURCE, "")
+    if settings.like_kafka is None or settings.like_kafka < STORES_MIN_ISR:
+        return overrides
+    return {MIN_ISR: settings.static.get(MIN_ISR) or settings.text(MIN_ISR), **overrides}
 
 
 def broker_synonyms(broker: BrokerContext, name: str) -> list[Synonym]:

@@ -6,6 +6,7 @@ Versions 0-6. Version 1 adds the key's type and error messages, 4 several keys i
 `__transaction_state`. The first request creates the topic, and gets a response when its partitions
 have leaders, because clients back off after COORDINATOR_NOT_AVAILABLE. For the same reason the
 response waits for a short time when the leader may have failed, as that of Metadata does (REP-9).
+With `--like-kafka`, the response does not wait for the topic (KafkaApis.getCoordinator).
 """
 
 from __future__ import annotations
@@ -70,6 +71,9 @@ def handle(broker: BrokerContext, call: Call, request: FindCoordinatorRequest, t
         respond(turn)
     elif topic.partitions():
         _respond_when_led(broker, topic, keys, turn, respond)
+    elif broker.state.settings.like_kafka:
+        topic.create(turn)
+        respond(turn)
     else:
         topic.create(turn)
         broker.delayed_responses.add(

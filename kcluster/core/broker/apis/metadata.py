@@ -9,7 +9,8 @@ In two cases the response waits for a short time, because clients back off after
 says "not yet":
 
 - The request creates topics automatically. The broker forwards the creation to the controller, and
-  responds when it has applied the new topics, or after `CREATION_MS`.
+  responds when it has applied the new topics, or after `CREATION_MS`. With `--like-kafka` it does
+  not wait, and the topics are unknown in this response (Kafka's AutoTopicCreationManager).
 - The request names topics that other brokers lead. Its client may have just lost its connection to
   a leader, and a new leader will be elected within milliseconds. So the broker checks whether those
   leaders are running (see `other_brokers.py`), and responds when each of them has replied or has a
@@ -58,7 +59,10 @@ def handle(
     if _is_invalid(version, request):
         return _refused(request, ErrorCode.INVALID_REQUEST)
     missing = _to_create(broker, version, request)
-    if missing:
+    if missing and broker.state.settings.like_kafka:
+        topics, client_id = _creatable(missing), call.header.client_id
+        create_topics(broker.forwards, turn, topics, CREATION_MS, lambda *_: None, client_id)
+    elif missing:
         _create(broker, call, request, missing, turn)
         return None
     leaders = _doubtful_leaders(broker, version, request)
@@ -294,16 +298,18 @@ def _to_create(broker: BrokerContext, version: int, request: MetadataRequest) ->
     ]
 
 
-def _create(
-    broker: BrokerContext, call: Call, request: MetadataRequest, names: list[str], turn: Turn
-) -> None:
-    topics = [
+def _creatable(names: list[str]) -> list[CreatableTopic]:
+    return [
         CreatableTopic(
             name=name, num_partitions=-1, replication_factor=-1, assignments=[], configs=[]
         )
         for name in names
     ]
 
+
+def _create(
+    broker: BrokerContext, call: Call, request: MetadataRequest, names: list[str], turn: Turn
+) -> None:
     def reply(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:
         errors = dict.fromkeys(names, int(ErrorCode.LEADER_NOT_AVAILABLE))
         for topic in results:
@@ -318,7 +324,9 @@ def _create(
             lambda held: call.respond(held, respond(broker, call, request, held, errors)),
         )
 
-    create_topics(broker.forwards, turn, topics, CREATION_MS, reply, call.header.client_id)
+    create_topics(
+        broker.forwards, turn, _creatable(names), CREATION_MS, reply, call.header.client_id
+    )
 
 
 _SOON: Final = frozenset(

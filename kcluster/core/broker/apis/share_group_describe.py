@@ -1,7 +1,8 @@
 """ShareGroupDescribe (key 77): the state, epoch and members of share groups (KIP-932).
 
 Version 1. A group of another type is reported as GROUP_ID_NOT_FOUND, as in Kafka. The response is
-sent when the state that it describes is committed.
+sent when the state that it describes is committed. While the feature `share.version` is turned off,
+groups are still described, so that they can be deleted, but not with `--like-kafka`.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from typing import TYPE_CHECKING
 from kcluster.core.broker import permitted_operations
 from kcluster.core.broker.apis.consumer_group_describe import named_assignment
 from kcluster.core.coordinators.groups.share.assignor import SIMPLE
+from kcluster.core.metadata.features import SHARE_VERSION, levels
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.share_group_describe import (
     DescribedGroup,
@@ -32,6 +34,12 @@ if TYPE_CHECKING:
 def handle(
     broker: BrokerContext, call: Call, request: ShareGroupDescribeRequest, turn: Turn
 ) -> None:
+    release = broker.state.settings.like_kafka
+    if release and not levels(broker.state.image.features, release).get(SHARE_VERSION):
+        refusals = [_refusal(id, ErrorCode.UNSUPPORTED_VERSION) for id in request.group_ids]
+        call.respond(turn, ShareGroupDescribeResponse(groups=refusals))
+        return
+
     def describe(later: Turn, shard: GroupShard, id: str, reply: Respond[DescribedGroup]) -> None:
         # Tools ask this about any group, which must not make the broker begin with share groups.
         group = shard.shares.groups.get(id) if shard.shares is not None else None

@@ -115,7 +115,12 @@ class TransactionShard(Shard):
     def replay(self, key: bytes, value: bytes, offset: int, producer_id: int) -> None:
         id = decode_key(key)
         if id is not None:
-            self.entries[id] = Entry(records.restore(value))
+            found = records.restore(value)
+            if self.settings.like_kafka and found.state is State.EMPTY:
+                # Kafka's TransactionLog does not store the last epoch, so a new coordinator does
+                # not recognize a repeated InitProducerId.
+                found = msgspec.structs.replace(found, previous_producer_id=-1)
+            self.entries[id] = Entry(found)
 
     def loaded(self, turn: Turn, took_ms: int) -> None:
         has_fenced = False
@@ -264,6 +269,7 @@ class TransactionShard(Shard):
             commits=commits,
             wall_ms=turn.wall_ms,
             is_next=old is not None and self.entries[id].has_next,
+            is_like_kafka=self.settings.like_kafka is not None,
         )
         # For a repeated request, the old state is stored again. That fails if another broker is the
         # coordinator by now, where the producer may have begun its next transaction.

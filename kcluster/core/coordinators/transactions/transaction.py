@@ -229,11 +229,15 @@ def end(
     commits: bool,
     wall_ms: int,
     is_next: bool = False,
+    is_like_kafka: bool = False,
 ) -> Transaction | None:
     """The producer commits or aborts its transaction, in version 1 of the protocol. `is_next`: the
-    producer has begun another transaction since the last one was decided."""
+    producer has begun another transaction since the last one was decided. `is_like_kafka`: an
+    abort is refused if no partition was added (Kafka's TransactionCoordinator.endTransaction)."""
     old = check_producer(old, producer)
-    abort = Event.ABORT_NEXT if is_next else Event.ABORT
+    if is_like_kafka and old.state is State.EMPTY:
+        raise ApiError(ErrorCode.INVALID_TXN_STATE)
+    abort = Event.ABORT_NEXT if is_next and not is_like_kafka else Event.ABORT
     return _enter(old, next_state(Event.COMMIT if commits else abort, old), wall_ms, version=0)
 
 
