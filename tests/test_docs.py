@@ -53,6 +53,23 @@ def test_the_table_of_features_has_the_levels_of_the_code() -> None:
     assert listed == {name: _range(levels) for name, levels in supported(None).items()}
 
 
+def test_each_difference_from_kafka_says_whether_like_kafka_removes_it() -> None:
+    text = (DOCS / "kafka-apis.md").read_text("utf-8")
+    tables = re.findall(
+        r"^(.*\| kcluster \| Apache Kafka.*)\n.*\n((?:\|.*\n)+)", text, re.MULTILINE
+    )
+    assert tables
+    for head, rows in tables:
+        if head.startswith("| a broker |"):
+            continue
+        assert head.endswith("| removed |")
+        for line in rows.splitlines():
+            if line.startswith("| a fetch that asks for a session"):
+                continue
+            assert line.count("|") == head.count("|"), line
+            assert re.search(r"\| (yes|no|partly)\b[^|]* \|$", line), line
+
+
 def test_the_simulator_page_lists_every_mutant_and_no_other() -> None:
     text = (DOCS / "simulator.md").read_text("utf-8")
     seeds = r"(?:[0-9.]+|[0-9] of 3 never)"
