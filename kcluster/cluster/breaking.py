@@ -20,9 +20,10 @@ ENDED: Final = ("stopped", "killed", "failed")
 class BreakingMethods(RunningCluster):
     """Each method returns when the supervisor has done it."""
 
-    def kill(self, broker: int | None = None, **role: Unpack[Role]) -> int:
-        """End a process with SIGKILL. It stays down until `start`."""
-        return self._signal(broker, role, c.Kill)
+    def kill(self, broker: int | None = None, *, silent: bool = False, **role: Unpack[Role]) -> int:
+        """End a process with SIGKILL. It stays down until `start`. With `silent`, and always with
+        `like_kafka`, a broker leads its partitions until its session has ended."""
+        return self._signal(broker, role, lambda ids: c.Kill(ids, is_silent=silent))
 
     def pause(self, broker: int | None = None, **role: Unpack[Role]) -> int:
         """Stop a process with SIGSTOP. It keeps its connections, and does nothing."""

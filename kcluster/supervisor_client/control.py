@@ -128,7 +128,7 @@ class ControlClient(ZmqClient):
         self._numbers = itertools.count(1)
         self._encoder = msgspec.msgpack.Encoder()
         self.on_working: Callable[[c.Working], None] = lambda working: None
-        """Called twice a second while a command waits for brokers that recover their logs."""
+        """Called twice a second while a command waits for brokers that are slow to start."""
         watch(self)
 
     @cached_property

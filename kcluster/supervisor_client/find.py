@@ -91,6 +91,13 @@ class ClusterFile(msgspec.Struct):
         return {**self.options, LIKE_KAFKA: self.like_kafka} if self.like_kafka else self.options
 
     @property
+    def session_ms(self) -> int:
+        """How long the controller waits for a heartbeat before it fences a broker."""
+        from kcluster.config import Settings  # noqa: PLC0415 - few commands need the settings
+
+        return Settings(self.settings).int("broker.session.timeout.ms")
+
+    @property
     def hosts(self) -> list[str]:
         """The addresses of `host` as a list."""
         return self.host.split(",")

@@ -45,6 +45,8 @@ def words_of(command: ProcessCommand) -> str:
     words += ["--coordinator" if id == COORDINATOR else str(id) for id in command.ids]
     if isinstance(command, c.Kill) and command.signal != signal.SIGKILL:
         words += ["--signal", signal.Signals(command.signal).name.removeprefix("SIG")]
+    if isinstance(command, c.Kill) and command.is_silent:
+        words.append("--silent")
     if isinstance(command, c.Kill) and command.restart_after_ms is not None:
         words += ["--restart-after", time_text(command.restart_after_ms)]
     if isinstance(command, c.Pause) and command.for_ms is not None:

@@ -40,7 +40,7 @@ def test_connections_are_accepted_again_after_the_reserved_descriptor_was_gone(
     client = harness.connect()
     with no_descriptor_left(), monkeypatch.context() as patch:
         patch.setattr(acceptor, "_spare_descriptor", lambda: -1)
-        harness.run_until(lambda: server._acceptor._pause is not None)
+        harness.run_until(lambda: server.acceptor._pause is not None)
     assert harness.is_closed(client), "by then the reserve had refused it"
     client = harness.connect()
     client.send(frame(b"x"))

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any
 import typer
 from msgspec.structs import asdict, replace
 
-from kcluster.basics.model import counted, output_id
-from kcluster.cli.commands.brokers import Coordinator, Ids, Timeout, check_ids, selected
+from kcluster.basics.model import counted, output_id, time_text
+from kcluster.cli.commands.brokers import Coordinator, Ids, check_ids, selected
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -31,7 +31,7 @@ from kcluster.cli.framework.options import (
 from kcluster.cli.framework.parameters import flag, option
 from kcluster.cli.reports.verdict import as_json, command_of, exit_code, print_report, store_report
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, InvalidInput, TimedOut
-from kcluster.supervisor_client.find import connect
+from kcluster.supervisor_client.find import connect, recorded_cluster
 from kcluster.supervisor_client.process_commands import process_names
 
 if TYPE_CHECKING:
@@ -46,6 +46,12 @@ LEADER_EXAMPLE = "kcluster kill-broker --leader-of orders-0"
 
 RESTART_MS = 1_000
 """Delay before the restart with `--wait recovered`, when `--restart-after` is not given."""
+
+TIMEOUT_MS = 30_000
+"""The default of `--timeout`. After a silent kill, the broker's session is added to it."""
+
+KAFKA_SESSION_MS = 9_000
+"""The default of `broker.session.timeout.ms` in Apache Kafka."""
 
 
 @app.command(name="kill-broker")
@@ -72,6 +78,11 @@ def kill_broker(
         "--power-loss",
         "Also lose what was not synced to disk, as when the power of its machine fails.",
     ),
+    silent: bool = flag(
+        "--silent",
+        "Let the other processes learn of the kill only from missing heartbeats, as in Apache"
+        " Kafka. With up --like-kafka, every kill is silent.",
+    ),
     restart_after: str | None = option(
         "--restart-after TIME",
         "Start the process again this long after it has ended. Default: never, 1s with"
@@ -82,7 +93,10 @@ def kill_broker(
         "Wait for this step of the failover, and print the time of each step.",
         "none",
     ),
-    timeout: Timeout = "30s",
+    timeout: str | None = option(
+        "--timeout TIME",
+        "Longest time to wait. Default: 30s, plus the broker's session after a silent kill.",
+    ),
     times: int = option("--times N", "Number of kills.", 1, min=1),
     interval: str = option("--interval TIME", "Shortest time from one kill to the next.", "5s"),
     check: bool = flag(
@@ -101,6 +115,7 @@ def kill_broker(
     \b
     kcluster kill-broker 2
     kcluster kill-broker --leader-of orders-0 --wait recovered
+    kcluster kill-broker --leader-of orders-0 --silent --wait elected
     kcluster kill-broker --random --times 10 --wait recovered --check
     kcluster kill-broker 2 --power-loss --restart-after 1s
     kcluster kill-broker --leader-of orders-0 --pause-followers
@@ -110,6 +125,7 @@ def kill_broker(
     output.be_quiet_if(output_format is Format.JSON)
     number = signal_name.upper().removeprefix("SIG")
     wait = wait.lower()
+    timeout_ms = None if timeout is None else milliseconds(timeout)
     if pause_followers:
         others = ids or random_one or coordinator or power_loss or check or times > 1
         if leader_of is None or others or number != "KILL" or wait != "none":
@@ -118,12 +134,16 @@ def kill_broker(
                 "it kills one leader, and waits until that is back",
                 f"{LEADER_EXAMPLE} --pause-followers",
             )
-        return _kill_ahead(cluster, leader_of, restart_after, milliseconds(timeout), output_format)
+        return _kill_ahead(cluster, leader_of, restart_after, timeout_ms, silent, output_format)
     check_choice("--signal", number, SIGNALS, "kcluster kill-broker 2 --signal TERM")
     if power_loss and number != "KILL":
         what = "--power-loss and --signal cannot be used together"
         why = "a power failure leaves no time for a clean shutdown"
         raise InvalidInput(what, why, "kcluster kill-broker 2 --power-loss")
+    if silent and number != "KILL":
+        what = "--silent and --signal cannot be used together"
+        why = "a broker that shuts down cleanly tells the controller itself"
+        raise InvalidInput(what, why, "kcluster kill-broker 2 --silent")
     check_choice("--wait", wait, WAITS, "kcluster kill-broker 2 --wait elected")
     if random_one and seed is None:
         seed = random.randrange(1 << 32)
@@ -132,18 +152,22 @@ def kill_broker(
         signal.Signals[f"SIG{number}"],
         restart_after_ms if restart_after is None else milliseconds(restart_after),
         wait,
-        milliseconds(timeout),
+        TIMEOUT_MS,
         times,
         milliseconds(interval),
         power_loss,
         seed=seed if random_one else None,
         leader_of=None if leader_of is None else parse_partition(leader_of, LEADER_EXAMPLE),
         has_check=check,
+        is_silent=silent,
     )
     check_ids(ids, "kill-broker", is_enough=coordinator or random_one or leader_of is not None)
     with connect(cluster) as control:
         plan = dataclasses.replace(plan, ids=selected(control, ids, coordinator=coordinator))
         first_id = control.describe().first_id
+    session_ms = _silent_session_ms(cluster, silent)
+    timeout_ms = TIMEOUT_MS + session_ms if timeout_ms is None else timeout_ms
+    plan = dataclasses.replace(plan, timeout_ms=timeout_ms)
     command = command_of(context, **({"seed": seed} if random_one else {}))
     result = _carry_out(cluster, plan, command, output_format)
     if result.timelines or result.check is not None:
@@ -151,11 +175,35 @@ def kill_broker(
             output.json(_as_json(plan, result, first_id))
         else:
             _print_result(plan, result)
+        if number == "KILL" and (ids or random_one or leader_of):
+            _compare_with_kafka(plan, session_ms)
     return _exit_code(result)
 
 
+def _silent_session_ms(cluster: str, silent: bool) -> int:
+    """For how long the controller may not know of the kill; 0 when the kill is not silent."""
+    _, file = recorded_cluster(cluster)
+    return file.session_ms if silent or file.like_kafka else 0
+
+
+def _compare_with_kafka(plan: KillPlan, session_ms: int) -> None:
+    """Say so when the failover is faster than that of Apache Kafka."""
+    if not session_ms and plan.until != "none":
+        output.note("Apache Kafka needs about 10 s to notice a kill; to wait as it does: --silent")
+    elif plan.is_silent and session_ms < KAFKA_SESSION_MS:
+        output.note(
+            f"the session is {time_text(session_ms)} (broker.session.timeout.ms of this cluster);"
+            f" in Apache Kafka it is {time_text(KAFKA_SESSION_MS)}, as with up --like-kafka"
+        )
+
+
 def _kill_ahead(
-    cluster: str, partition: str, restart_after: str | None, timeout_ms: int, output_format: Format
+    cluster: str,
+    partition: str,
+    restart_after: str | None,
+    timeout_ms: int | None,
+    silent: bool,
+    output_format: Format,
 ) -> int:
     """Kill a leader that is ahead of its followers, and say what that has caused."""
     from kcluster.tools.chaos.leader_ahead import RESTART_MS, KilledAhead, kill_leader_ahead
@@ -171,7 +219,9 @@ def _kill_ahead(
 
     tp = parse_partition(partition, LEADER_EXAMPLE)
     restart_ms = RESTART_MS if restart_after is None else milliseconds(restart_after)
-    happened = kill_leader_ahead(cluster, tp, restart_ms, timeout_ms, show)
+    if timeout_ms is None:
+        timeout_ms = TIMEOUT_MS + _silent_session_ms(cluster, silent)
+    happened = kill_leader_ahead(cluster, tp, restart_ms, timeout_ms, show, is_silent=silent)
     if output_format is Format.JSON:
         output.json({"schema": 1, **asdict(happened)})
     if happened.lost < 0:

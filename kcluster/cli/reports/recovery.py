@@ -1,4 +1,4 @@
-"""Shows the progress of log recovery while a command waits for brokers to start."""
+"""Shows what brokers do while a command waits for their start, such as log recovery."""
 
 from __future__ import annotations
 
@@ -32,7 +32,10 @@ class RecoveryLine:
 
     def show(self, broker: int, done_bytes: int, total_bytes: int) -> None:
         done, total = output.size(done_bytes), output.size(total_bytes)
-        self._brokers[broker] = f"broker {broker} is recovering its logs: {done} of {total}"
+        self.say(broker, f"is recovering its logs: {done} of {total}")
+
+    def say(self, broker: int, doing: str) -> None:
+        self._brokers[broker] = f"broker {broker} {doing}"
         now = time.monotonic()
         if self._is_live:
             output.live("; ".join(self._brokers.values()))
@@ -60,6 +63,9 @@ def recoveries_shown(control: ControlClient) -> Iterator[RecoveryLine]:
     def show(working: Working) -> None:
         for recovery in working.recoveries:
             line.show(recovery.id, recovery.done_bytes, recovery.total_bytes)
+        for id, left_ms in working.sessions_left_ms.items():
+            left = output.duration(left_ms)
+            line.say(id, f"waits for up to {left}, until the session of its last process has ended")
 
     control.on_working = show
     try:

@@ -96,13 +96,15 @@ class BrokerCore:
         restart: str,
         rack: str | None = None,
         stopwatch: Stopwatch = lambda: 0,
+        follows_silent_end: bool = False,
     ) -> None:
         """`restart` says how the previous incarnation ended: "clean", "crash" or "lossy" (see
         `docs/guarantees.md`). `stopwatch` returns nanoseconds; it measures large requests, and
-        those of clients with a quota."""
+        those of clients with a quota. For `follows_silent_end`, see `Register`."""
         state = self.state = BrokerState(broker_id, incarnation, settings, files)
         self._restart = Restart(restart)
         self._random = random
+        self.on_registered: Callable[[], None] = lambda: None
         self.has_started = False
         self.has_stopped = False
         """Whether everything is on disk, including the clean-shutdown marker, so that the process
@@ -128,7 +130,9 @@ class BrokerCore:
         heartbeat_ms = min(settings.int("broker.heartbeat.interval.ms"), max(session_ms // 3, 1))
         self.channel = ControllerChannel(
             state,
-            bus.Register(broker_id, incarnation, host, port, endpoint, restart, [], rack),
+            bus.Register(
+                broker_id, incarnation, host, port, endpoint, restart, [], rack, follows_silent_end
+            ),
             heartbeat_ms,
             self.replica_set.log_ends,
         )
@@ -155,7 +159,7 @@ class BrokerCore:
             connections=self.connections,
             quotas=ClientQuotas(settings, stopwatch),
             peers=self.peers,
-            other_brokers=OtherBrokers(),
+            other_brokers=OtherBrokers(lists_fenced=settings.like_kafka is None),
             delayed_responses=DelayedResponses(deadlines),
             forwards=forwards,
             bus_requests=bus_requests,
@@ -460,6 +464,7 @@ class BrokerCore:
 
     def _registered(self, message: bus.Registered, received: Received, turn: Turn) -> None:
         if self.metadata.registered(message, received, turn):
+            self.on_registered()
             self._check_readiness(turn)
 
     def _metadata_changed(self, message: bus.MetadataDelta, received: Received, turn: Turn) -> None:
@@ -468,7 +473,7 @@ class BrokerCore:
 
     def _refused(self, message: bus.RegisterRefused, received: Received, turn: Turn) -> None:
         if message.incarnation == self.state.incarnation and self.state.broker_epoch < 0:
-            turn.trace(traces.Warned(f"the controller refused the registration: {message.reason}"))
+            self.channel.refused(message.reason, turn)
 
     def _heartbeat_replied(
         self, message: bus.HeartbeatReply, received: Received, turn: Turn

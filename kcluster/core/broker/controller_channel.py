@@ -72,6 +72,8 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
     """The first heartbeat whose response ends `BrokerState.awaits_confirmation`."""
     _proposals: dict[int, list[tuple[Replica, LeaderState, Proposal]]] = {}
     _is_registering: bool = False
+    _refusal: str = ""
+    """Why the controller last refused the registration."""
     _failed: set[tuple[bytes, int]] = set()
     """Offline partitions that this broker still leads, or of whose ISR it is a member."""
 
@@ -100,6 +102,12 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
         self._is_registering = False
         if self._state.broker_epoch < 0:
             self.register(turn)
+
+    def refused(self, reason: str, turn: Turn) -> None:
+        """Warn of a refused registration, once for each reason: the broker keeps trying."""
+        if reason != self._refusal:
+            self._refusal = reason
+            turn.trace(traces.Warned(f"the controller refused the registration: {reason}"))
 
     def registered(self, broker_epoch: int) -> None:
         self._state.broker_epoch = broker_epoch

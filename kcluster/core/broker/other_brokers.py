@@ -14,6 +14,8 @@ After a controlled shutdown, the partitions have moved already, but a writer may
 when its connection ends. So the broker stays listed for `STOPPED_LISTED_MS`, and only for requests
 that name topics. Admin clients choose their broker from other requests. With no such time, one of
 seven librdkafka 2.16 producers on a busy machine waited 0.35 to 1.1 s; with it, hardly any did.
+
+Apache Kafka lists no fenced broker (KRaftMetadataCache), and neither does `--like-kafka`.
 """
 
 from __future__ import annotations
@@ -36,7 +38,8 @@ STOPPED_LISTED_MS: Final = 1000
 
 
 class OtherBrokers:
-    def __init__(self) -> None:
+    def __init__(self, *, lists_fenced: bool = True) -> None:
+        self._lists_fenced = lists_fenced
         self._fenced_ms: dict[int, int] = {}
         """When each fenced broker was fenced, by broker id."""
         self._stopped: set[int] = set()
@@ -72,7 +75,7 @@ class OtherBrokers:
             if id not in image.brokers or image.is_alive(id):
                 self._fenced_ms.pop(id, None)
                 self._stopped.discard(id)
-            else:
+            elif self._lists_fenced:
                 self._fenced_ms.setdefault(id, now_ms)
                 if image.brokers[id].is_shutting_down:
                     self._stopped.add(id)

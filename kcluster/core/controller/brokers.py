@@ -13,7 +13,8 @@ and what was sent to it. When the controller starts, it gives each unfenced brok
 
 The broker epoch is the offset of the registration record (KIP-631), so it rises with every
 incarnation. A notice that a process has ended names its incarnation, and does not affect later
-ones.
+ones. After a silent end there is no notice: the session expires, and only then may the next
+incarnation register.
 
 Based on KIP-631 (broker lifecycle), KIP-841 (fencing and ISR) and KIP-966 (lossy restarts).
 """
@@ -156,6 +157,10 @@ class Brokers:
                 f"broker {message.broker_id} is already registered with incarnation "
                 f"{known.incarnation}, which is later than {message.incarnation}"
             )
+        is_successor = known is not None and message.incarnation > known.incarnation
+        if is_successor and message.follows_silent_end and self.image.is_alive(message.broker_id):
+            # Kafka's ClusterControlManager.registerBroker refuses while the old session is valid.
+            return "the session of its last process has not ended (DUPLICATE_BROKER_REGISTRATION)"
         for broker in self.image.alive():
             is_other = broker.id != message.broker_id
             if is_other and (broker.host, broker.port) == (message.host, message.port):
@@ -332,14 +337,15 @@ class Brokers:
 
     def announced(self, decision: Decision, processes: Collection[ProcessState]) -> None:
         """The supervisor has reported the state of all processes. Fence brokers whose processes
-        have ended. Brokers that are not in the list keep their sessions."""
+        have ended. Brokers keep their sessions when they are not in the list, or have ended
+        silently."""
         self._announced = {process.id: process for process in processes}
         ended = []
         for process in sorted(processes, key=lambda process: process.id):
             is_living = process.state in RUNNING_STATES
             last_ended = process.incarnation - (1 if is_living else 0)
             broker = self.image.brokers.get(process.id)
-            if broker is None:
+            if broker is None or process.has_silent_end:
                 continue
             if broker.incarnation <= last_ended:
                 self._ended(process.id, last_ended)

@@ -45,6 +45,10 @@ def run(arguments: ServerArguments) -> int:
         authentication_bytes_max=limit(settings.int("sasl.server.max.receive.size")),
         say=runtime.write_log,
     )
+    if arguments.follows_silent_end:
+        # The broker may have to wait for seconds until it can register. Its ports refuse
+        # connections meanwhile, so that clients go on to other brokers.
+        world.server.acceptor.close()
     if arguments.security.has_tls:
         _use_tls(world.server, arguments, settings)
     settings.identity = identity(arguments)
@@ -60,7 +64,9 @@ def run(arguments: ServerArguments) -> int:
         restart,
         arguments.rack or None,
         stopwatch=time.perf_counter_ns,
+        follows_silent_end=arguments.follows_silent_end,
     )
+    core.on_registered = world.server.acceptor.reopen
     # CPU time, because elapsed time would include other programs on a busy machine.
     core.admission.stopwatch = time.thread_time_ns
     core.state.security = arguments.security

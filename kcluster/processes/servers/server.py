@@ -78,6 +78,8 @@ class ServerArguments(msgspec.Struct, frozen=True):
     security: Security = Security()
     security_dir: str = ""
     """The directory with the certificates and keys of the cluster."""
+    follows_silent_end: bool = False
+    """Whether an earlier incarnation has ended silently, so that its session may still last."""
     parent: int = 0
     """The pid of the parent process. The server ends when that has ended."""
     is_portable: bool = False

@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from kcluster.basics.model import COORDINATOR, REGISTRY, process_of_id
-from kcluster.errors import NotFound, NotRunning, UsageError
+from kcluster.errors import InvalidInput, NotFound, NotRunning, UsageError
 from kcluster.processes.datadir.workdir import process_name
 from kcluster.processes.servers.server import FAULT_INJECTION, has_faulty_disks
 from kcluster.processes.supervisor.clock import ClockCommands
@@ -112,13 +112,14 @@ class Commands:
             case c.Follow():
                 return c.NewEvents(self.events_after(command.after))
 
-    def recoveries(self) -> list[c.Recovery]:
-        """The progress of brokers that are recovering their logs."""
-        return [
-            c.Recovery(process.id, *process.recovered)
-            for process in self._supervisor.processes.values()
-            if process.recovered is not None and process.has_process
-        ]
+    def working(self) -> c.Working:
+        """The progress of brokers that recover their logs, or wait for the end of a session."""
+        supervisor = self._supervisor
+        running = [process for process in supervisor.processes.values() if process.has_process]
+        return c.Working(
+            [c.Recovery(each.id, *each.recovered) for each in running if each.recovered],
+            {each.id: left_ms for each in running if (left_ms := supervisor.session_left_ms(each))},
+        )
 
     def describe(self) -> c.Description:
         supervisor = self._supervisor
@@ -140,6 +141,7 @@ class Commands:
                     starts=process.starts,
                     last_end=process.failure or process.last_end,
                     recovered=process.recovered,
+                    session_left_ms=supervisor.session_left_ms(process),
                 )
             )
         return c.Description(
@@ -168,6 +170,12 @@ class Commands:
         self._require_running(command.ids)
         if command.loses_power:
             self._check_faulty_disks()
+        if command.is_silent and command.ids == [COORDINATOR]:
+            raise InvalidInput(
+                "only a broker can be killed silently",
+                "no process acts on the end of the coordinator",
+                self._hint("kill-broker --coordinator"),
+            )
         paused = [processes[id] for id in command.paused if processes[id].state == "running"]
         if not paused:
             return await self._signal(command)
@@ -196,6 +204,7 @@ class Commands:
             process = processes[id]
             if is_deadly:
                 process.commanded_end = "killed" if command.signal == signal.SIGKILL else "stopped"
+            process.ends_silently |= command.is_silent and id != COORDINATOR
             if command.loses_power:
                 supervisor.lose_power(process)
             moments.append(_moment("signalled", process))

@@ -160,11 +160,12 @@ class ControlServer:
             self._socket.send_multipart(frames, zmq.NOBLOCK)
 
     async def _send_recoveries(self, identity: bytes, number: int) -> None:
-        """Send the progress of log recovery to a client that waits for a start, until cancelled."""
+        """Send the progress of brokers to a client that waits for a start, until cancelled."""
         while True:
             await asyncio.sleep(WORKING_S)
-            if recoveries := self._commands.recoveries():
-                self._send(identity, number, c.Working(recoveries))
+            working = self._commands.working()
+            if working.recoveries or working.sessions_left_ms:
+                self._send(identity, number, working)
                 self._drain()
 
     async def _respond(self, identity: bytes, request: c.NumberedRequest) -> None:

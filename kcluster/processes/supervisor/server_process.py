@@ -56,6 +56,11 @@ class ServerProcess(msgspec.Struct):
     commanded_end: str = ""
     """The state after the process has ended, when a command causes that: "killed" or "stopped".
     Empty when no command does."""
+    ends_silently: bool = False
+    """Whether the other processes are not told when this incarnation ends without a clean
+    shutdown."""
+    silent_end_ms: int = 0
+    """Monotonic time of the first silent end since an incarnation was last ready; 0 for none."""
     recovered: tuple[int, int] | None = None
     """(bytes recovered, total bytes) while the broker recovers its logs."""
     moved_ms: int = 0
@@ -119,6 +124,12 @@ class ServerProcess(msgspec.Struct):
         self.pid = 0
         self.endpoint = ""
         self.last_end = end_text(status)
+        if self.ends_silently and status != 0:
+            self.silent_end_ms = self.silent_end_ms or now_ms
+        elif self.commanded_end == "killed":
+            # Only this reveals an earlier silent end. An incarnation that fails or is stopped while
+            # it waits for its registration does not.
+            self.silent_end_ms = 0
         if self.commanded_end:
             self.last_end += " by command"
             self.enter(self.commanded_end, wall_ms)
@@ -155,7 +166,9 @@ class ServerProcess(msgspec.Struct):
 
     def as_state(self) -> ProcessState:
         """The state as it is announced to all processes."""
-        return ProcessState(self.id, self.incarnation, self.endpoint, self.pid, self.state)
+        return ProcessState(
+            self.id, self.incarnation, self.endpoint, self.pid, self.state, self.silent_end_ms > 0
+        )
 
 
 def has_crashed(status: int) -> bool:

@@ -9,6 +9,10 @@ The supervisor is a process of its own. It knows which servers should run, and s
 to all of them. Only a parent knows for certain that a process has ended, so the supervisor reports
 each end to the coordinator and to all brokers at once. It decides nothing about partitions.
 
+The exception is a *silent end*: that of `kill-broker --silent`, and with `--like-kafka` every end
+of a broker without a clean shutdown. The supervisor then sends no `Died`, and marks the broker in
+`Announce`. So the controller waits until the broker's session has expired, as that of Kafka has to.
+
 A supervisor in the foreground stops the cluster when its starter ends, which closes its standard
 input. When the supervisor is killed, all servers are killed: see `zygote.py`.
 """
@@ -26,7 +30,7 @@ from random import Random
 
 import msgspec
 
-from kcluster.basics.model import COORDINATOR, SUPERVISOR, counted
+from kcluster.basics.model import COORDINATOR, SUPERVISOR, counted, time_text
 from kcluster.core import traces
 from kcluster.core.turn import Event, Received, Send
 from kcluster.processes.datadir.journal import Journal
@@ -136,6 +140,8 @@ class Supervisor:
         """Start all processes except `ended`. Returns when clients can write. Raises
         StartFailed."""
         deadline = now_ms() + timeout_ms
+        for process in self.processes.values():
+            process.silent_end_ms = 0  # a restored cluster waits for no session
         started = [process for id, process in self.processes.items() if id not in ended]
         # Without the shield, a cancelled start could leave a process whose pid is not recorded.
         await asyncio.shield(asyncio.gather(*map(self.launch, started)))
@@ -194,6 +200,7 @@ class Supervisor:
         self.workdir.restore_sockets()
         incarnation = self.workdir.next_incarnation()
         process.launched(incarnation, now_ms(), wall_ms())
+        process.ends_silently = bool(self.workdir.cluster.like_kafka) and process.id != COORDINATOR
         # The broker recovers its logs, so no compactor may still work in its directory.
         await self.compactors.wait_ended([process.id])
         await self.power_is_lost(process.id)
@@ -247,6 +254,7 @@ class Supervisor:
             cluster_id=cluster.cluster_id,
             security=cluster.security,
             security_dir=str(self.workdir.security_dir),
+            follows_silent_end=process.silent_end_ms > 0,
         )
 
     def _begin_compaction(self, id: int) -> None:
@@ -262,8 +270,9 @@ class Supervisor:
         process.ended_ns = time.monotonic_ns()
         self._cancel_resume(process.id)
         others = [other for other in self.processes.values() if other is not process]
+        process.ends_silently &= self.phase == "up"
         delay_ms = process.process_ended(status, self.workdir.cluster.restart, now_ms(), wall_ms())
-        if self.phase != "stopping":
+        if self.phase != "stopping" and not process.silent_end_ms:
             self.send((other.id for other in others), Died(process.id, incarnation))
         self.announce()
         self.compactors.kill(process.id)
@@ -273,6 +282,10 @@ class Supervisor:
         text = f"ended: {process.last_end}{reason}"
         how: Fields = {"how": process.last_end, "reason": process.failure}
         how["is_commanded"] = bool(process.commanded_end)
+        if self.session_left_ms(process):
+            how["is_silent"] = True
+            session = time_text(self.workdir.cluster.session_ms)
+            text += f", silently: the controller waits until its session of {session} has ended"
         self.record_event("process", "Died", text, process, process.ended_ns, how)
         if process.state == "starting":
             self.log("a fork may cause that; from now on, each server is a new interpreter")
@@ -281,6 +294,14 @@ class Supervisor:
         elif delay_ms is not None and self.phase == "up":
             self.restart_later(process.id, delay_ms)
         self.waiting.changed(process.id)
+
+    def session_left_ms(self, process: ServerProcess) -> int:
+        """For how much longer the session of a broker that has ended silently can last; 0 for any
+        other process. A controller that starts gives each broker a full session."""
+        if not process.silent_end_ms:
+            return 0
+        begun_ms = max(process.silent_end_ms, self.processes[COORDINATOR].started_ms)
+        return max(begun_ms + self.workdir.cluster.session_ms - now_ms(), 0)
 
     def restart_later(self, id: int, delay_ms: int) -> None:
         self.cancel_restart(id)
@@ -309,7 +330,8 @@ class Supervisor:
     async def ready(self, process: ServerProcess, deadline: int, patience_ms: int) -> None:
         """Wait until the process is ready. Raises StartFailed when it ends instead, or is not ready
         by `deadline`. While it recovers its logs it may take longer, as long as it makes progress
-        at least every `patience_ms`."""
+        at least every `patience_ms`. The rest of its last session does not count either."""
+        deadline += self.session_left_ms(process)
         start = process.starts
         while not (process.starts == start and process.was_ready):
             if process.starts != start or process.state in ("failed", "killed", "stopped"):
@@ -421,6 +443,8 @@ class Supervisor:
                     self.announce()
             case Ready(_, incarnation) if process and process.incarnation == incarnation:
                 process.was_ready, process.recovered = True, None
+                if process.state in ("starting", "paused"):  # it may have ended meanwhile
+                    process.silent_end_ms = 0
                 if process.state == "starting":
                     process.enter("running", wall_ms())
                     self.announce()

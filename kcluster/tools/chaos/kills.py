@@ -58,6 +58,8 @@ class KillPlan:
     """Each kill also ends the broker that leads this partition at that moment."""
     has_check: bool = False
     """Whether a load looks for lost records."""
+    is_silent: bool = False
+    """Whether the controller learns of the kills only from missing heartbeats."""
 
 
 class CheckStep(enum.Enum):
@@ -174,8 +176,9 @@ def run(
             return
         begun = time.monotonic()
         command = c.Kill(
-            choose(), plan.signal, plan.restart_after_ms, plan.timeout_ms, plan.loses_power
-        )
+            choose(), plan.signal, plan.restart_after_ms, plan.timeout_ms, plan.loses_power,
+            is_silent=plan.is_silent,
+        )  # fmt: skip
         timeline = failover.kill(command, plan.until, plan.timeout_ms)
         yield timeline
         if not is_finished(timeline, plan.until) or number + 1 == plan.times:

@@ -20,11 +20,10 @@ import msgspec
 from kcluster.basics.model import TopicPartition, counted, with_and
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.roles import find_partition, leader_of
-from kcluster.config import Settings
 from kcluster.core.traces import BecameLeader, IsrExpanded, LogRecovered, Truncated
 from kcluster.errors import Unhealthy
 from kcluster.observe.event_traces import trace_of
-from kcluster.supervisor_client.find import connect
+from kcluster.supervisor_client.find import connect, recorded_cluster
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
 
@@ -82,6 +81,7 @@ def kill_leader_ahead(
     restart_after_ms: int = RESTART_MS,
     timeout_ms: int = 30_000,
     on_step: Callable[[KilledAhead], None] = lambda happened: None,
+    is_silent: bool = False,
 ) -> KilledAhead:
     """Pause the followers of a partition for a second, kill its leader, and let the followers go
     on. The old leader starts again after `restart_after_ms`. Returns when it has compared its log
@@ -103,12 +103,11 @@ def kill_leader_ahead(
             )
         # A paused broker is fenced when its last heartbeat is older than the session timeout. It
         # then leaves the ISR, and cannot lead. Brokers send three heartbeats in that time.
-        session_ms = Settings(control.describe().options).int("broker.session.timeout.ms")
-        ahead_ms = min(AHEAD_MS, session_ms // 3)
+        ahead_ms = min(AHEAD_MS, recorded_cluster(cluster)[1].session_ms // 3)
         events = follower.follow(-1, PATIENCE_MS)
         next(events)
         kill = c.Kill([leader], SIGKILL, restart_after_ms, paused=followers, paused_ms=ahead_ms)
-        control.command(kill)
+        control.command(msgspec.structs.replace(kill, is_silent=is_silent))
         happened = KilledAhead(*tp, leader, followers)
         on_step(happened)
         for event in _events_of(events, tp, deadline):

@@ -152,6 +152,8 @@ class Kill(msgspec.Struct, frozen=True, tag=True):
     """Other processes, which are paused for `paused_ms` before the signal is sent. They go on when
     the killed ones have ended. A link fault drops what these send to them meanwhile."""
     paused_ms: int = 0
+    is_silent: bool = False
+    """Whether the supervisor keeps the end of the brokers to itself. Only with SIGKILL."""
 
 
 class Start(msgspec.Struct, frozen=True, tag=True):
@@ -303,6 +305,8 @@ class ProcessInfo(msgspec.Struct, frozen=True):
     """How the last incarnation ended: "SIGKILL by command", "exit 1", ..."""
     recovered: tuple[int, int] | None = None
     """While a broker recovers its logs: (bytes recovered, total bytes)."""
+    session_left_ms: int = 0
+    """After a silent end of a broker: for how much longer its session can last."""
 
 
 class RegistryStatus(msgspec.Struct, frozen=True):
@@ -368,10 +372,12 @@ class Recovery(msgspec.Struct, frozen=True):
 
 
 class Working(msgspec.Struct, frozen=True, tag=True):
-    """Sent to a client that waits for brokers to start, while these recover their logs. The
-    response to the command follows later with the same number."""
+    """Sent to a client that waits for brokers to start, while these recover their logs or wait for
+    the end of a session. The response to the command follows later with the same number."""
 
     recoveries: list[Recovery]
+    sessions_left_ms: dict[int, int] = {}
+    """`ProcessInfo.session_left_ms` of the brokers that wait, by their ids."""
 
 
 class Done(msgspec.Struct, frozen=True, tag=True):

@@ -60,6 +60,9 @@ class ProcessState(msgspec.Struct, frozen=True):
     pid: int
     state: str
     """starting, running, paused, stopped, killed or failed."""
+    has_silent_end: bool = False
+    """Whether this incarnation or an earlier one has ended silently, and none has been ready since.
+    The bus still follows `state`, but the controller has to wait for the end of the session."""
 
 
 class LogEnd(msgspec.Struct, frozen=True):
@@ -188,6 +191,8 @@ class Register(msgspec.Struct, frozen=True, tag=True):
     logs: list[LogEnd]
     """Used to elect a leader when all replicas of a partition may have lost records."""
     rack: str | None = None
+    follows_silent_end: bool = False
+    """Whether an earlier incarnation has ended silently. Its session has to end first."""
 
 
 class Registered(msgspec.Struct, frozen=True, tag=True):

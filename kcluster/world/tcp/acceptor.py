@@ -59,6 +59,7 @@ class Acceptor:
         and added to `absent`, unless it is the only one: a broker must be able to restart after a
         network has disappeared. `take` gets each connection. `refused` is called for each that was
         closed for lack of a descriptor."""
+        self._binds = binds
         self._loop = loop
         self._take = take
         self._refused = refused
@@ -69,12 +70,16 @@ class Acceptor:
         self.port = 0
         """The port of the first address."""
         self.absent: list[str] = []
+        self._open_all()
+
+    def _open_all(self) -> None:
+        self.absent.clear()
         try:
-            for bind in binds:
+            for bind in self._binds:
                 try:
                     self._open(bind)
                 except OSError as error:
-                    is_last = len(self.absent) == len(binds) - 1
+                    is_last = len(self.absent) == len(self._binds) - 1
                     if error.errno not in ABSENT or is_last:
                         raise
                     self.absent.append(bind.host)
@@ -96,6 +101,13 @@ class Acceptor:
         self._has_started = True
         self._reserve = _spare_descriptor()
         self._resume()
+
+    def reopen(self) -> None:
+        """Listen again, if the sockets were closed before `start`. Raises OSError when a port is in
+        use."""
+        if not self._sockets:
+            self._open_all()
+            self._resume()
 
     def close(self) -> None:
         """Close the listening sockets. Accepted connections stay open. May be called twice."""

@@ -142,9 +142,9 @@ class KafkaServer:
         self._is_unpausing = False
         self._last_id = 0
         self._sweep_handle: Cancellable | None = None
-        self._acceptor = Acceptor(binds, loop, self._take, self._refuse)
-        self.port = self._acceptor.port
-        self.absent = self._acceptor.absent
+        self.acceptor = Acceptor(binds, loop, self._take, self._refuse)
+        self.port = self.acceptor.port
+        self.absent = self.acceptor.absent
         """The configured addresses that this machine does not have."""
 
     def encrypt(self, certificates: Certificates, user_of: Callable[[bytes], str]) -> None:
@@ -155,7 +155,7 @@ class KafkaServer:
 
     def start(self, post: Callable[[Event], None]) -> None:
         self.post = post
-        self._acceptor.start()
+        self.acceptor.start()
 
     # --- World ----------------------------------------------------------------------------
 
@@ -338,7 +338,7 @@ class KafkaServer:
 
     def stop_accepting(self) -> None:
         """Close the listening sockets. Connections stay open."""
-        self._acceptor.close()
+        self.acceptor.close()
 
     def close(self) -> None:
         """Close everything at once, without events for the broker. May be called twice."""
