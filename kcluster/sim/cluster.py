@@ -58,6 +58,7 @@ class CoreArguments:
     settings: dict[str, str]
     brokers: int
     endpoint: str
+    follows_silent_end: bool = False
 
 
 Make = Callable[[CoreArguments], Core]
@@ -134,6 +135,11 @@ class SimCluster:
         """How long the disks take for an fsync."""
         self.supervisor_us = (200, 2000)
         """How long messages of the supervisor take."""
+        self.silent_share = 0.0
+        """The share of the kills and failures of brokers that the supervisor does not report."""
+        self.silent: set[int] = set()
+        """The brokers that have ended silently, and have not been ready since."""
+        self._random_silence = self.random("silence")
         self._random_supervisor = self.random("supervisor")
         self._supervisor_last_us: dict[int, int] = {}
 
@@ -211,6 +217,7 @@ class SimCluster:
             self.settings,
             len(self.broker_ids),
             _endpoint(id, incarnation),
+            id in self.silent,
         )
         process.begin(incarnation, world, self.make[id](arguments))
         for hook in self.starting_hooks:
@@ -326,6 +333,7 @@ class SimCluster:
                 _endpoint(process.id, process.incarnation),
                 1000 + process.incarnation,
                 process.state,
+                process.id in self.silent,
             )
             for process in self.processes.values()
             if process.incarnation
@@ -355,6 +363,12 @@ class SimCluster:
         if process.restart == "lossy" and (id, incarnation) not in self.ready:
             # The lossy restart is not reported yet, so the next incarnation has to report it.
             restart = "lossy"
+        has_crashed = id != COORDINATOR and state != STOPPED
+        if has_crashed and self._random_silence.random() < self.silent_share:
+            self.note_fault(f"the end of {label(id)} is silent")
+            self.silent.add(id)
+        elif state == KILLED:
+            self.silent.discard(id)
         for hook in self.ending_hooks:
             hook(process, state)
         process.end(state, restart)
@@ -363,8 +377,9 @@ class SimCluster:
         for hook in self.ended_hooks:
             hook(process, reason)
         self.announce()
-        for other in self.processes:
-            self._supervise(other, bus.Died(id, incarnation))
+        if id not in self.silent:
+            for other in self.processes:
+                self._supervise(other, bus.Died(id, incarnation))
 
     def _arrive(self, target: int, frames: Frames) -> bool:
         """Deliver a message. Returns False when the process does not run."""
@@ -381,6 +396,7 @@ class SimCluster:
             self.ready.add((envelope.source, envelope.source_epoch))
             if process.incarnation == envelope.source_epoch and process.state == STARTING:
                 process.state = RUNNING
+                self.silent.discard(process.id)
                 self.announce()
         elif isinstance(envelope.message, bus.StartCompaction):
             process = self.processes[envelope.source]

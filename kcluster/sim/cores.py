@@ -36,6 +36,7 @@ def make_broker(arguments: CoreArguments) -> Core:
         arguments.restart,
         rack_of(arguments.id) if SELECTOR in arguments.settings else None,
         stopwatch=itertools.count(1, HANDLING_NS).__next__,
+        follows_silent_end=arguments.follows_silent_end,
     )
 
 

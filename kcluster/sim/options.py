@@ -92,6 +92,8 @@ class Options:
     """How the network behaves between faults."""
     sync_us: tuple[int, int]
     supervisor_us: tuple[int, int]
+    silent_share: float
+    """The share of the kills of brokers that are silent."""
     compactor_us: tuple[int, int]
     groups: int
     consumer_groups: int
@@ -131,6 +133,7 @@ class Options:
             f"weather {_weather_line(weather)}" if weather != calm else "",
             f"fsync {self.sync_us[0]}-{self.sync_us[1]} us",
             f"supervisor {self.supervisor_us[0]}-{self.supervisor_us[1]} us",
+            f"{self.silent_share:.0%} of kills silent" if self.silent_share else "",
             f"{self.groups} groups" if self.groups else "",
             f"{self.consumer_groups} groups of consumers" if self.consumer_groups else "",
             f"{self.transactions} transactional ids" if self.transactions else "",
@@ -207,6 +210,7 @@ def draw(seed: int) -> Options:
         weather=_weather(choice, garble),
         sync_us=choice.choice([(200, 3000), (200, 3000), (5_000, 80_000)]),
         supervisor_us=choice.choice([(200, 2000), (200, 2000), (1_000, 3_000_000)]),
+        silent_share=SimCluster.stream(seed, "silent kills").choice([0, 0, 0, 0.5, 1]),
         compactor_us=compactor_us,
         groups=SimCluster.stream(seed, "groups").choice([0, 1, 1, 2]),
         consumer_groups=SimCluster.stream(seed, "consumer groups").choice([0, 0, 0, 1]),

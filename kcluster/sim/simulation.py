@@ -104,10 +104,12 @@ class Simulation:
         transactions: int | None = None,
         share_groups: int | None = None,
         skipped: Container[int] = frozenset(),
+        has_silent_kills: bool = True,
     ) -> None:
         """Arguments that are None are drawn from the seed. If only `groups` or only
         `consumer_groups` is given, there are no groups of the other protocol. `skipped` has the
-        numbers of faults that are left out."""
+        numbers of faults that are left out. Without `has_silent_kills`, the seed cannot choose
+        any."""
         self.seed = seed
         self.fault_ms = fault_ms
         self.options = options = drawing.draw(seed)
@@ -133,6 +135,7 @@ class Simulation:
             | self.transactions.settings(min_isr),
         )
         cluster.supervisor_us = options.supervisor_us
+        cluster.silent_share = options.silent_share if has_silent_kills else 0
         cluster.sync_us = options.sync_us
         cluster.compactors.operation_us = options.compactor_us
         cluster.network.weather = options.weather

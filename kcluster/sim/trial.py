@@ -135,6 +135,7 @@ def run(trial: Trial, tell: Callable[[list[str]], None] = lambda journal: None) 
                 transactions=mutant.transactions if mutant is not None else None,
                 share_groups=share_groups,
                 skipped=skipped,
+                has_silent_kills=mutant is None,
             )
             result = simulation.run()
     except Exception as error:

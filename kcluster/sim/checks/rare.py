@@ -33,6 +33,8 @@ RARE_STATES: Final = {
     "preferred election": "a partition went back to its preferred leader",
     "lost leader": "no replica of a partition could be elected",
     "crash return": "a broker restarted after SIGKILL",
+    "silent return": "a broker restarted after a silent kill",
+    "session awaited": "the controller refused it, because its last session had not ended",
     "clean return": "a broker restarted after a controlled shutdown",
     "unclean return": "a broker restarted after a power failure",
     "tail cut at recovery": "a log ended with an incomplete batch",
@@ -117,6 +119,7 @@ _WARNINGS: Final = {
     t.WarningKind.REPLICA_SET_ASIDE: "stray set aside",
 }
 _MESSAGES: Final[dict[type, str]] = {
+    bus.RegisterRefused: "session awaited",
     bus.Refuse: "stream refused",
     bus.Diverge: "streams diverged",
 }
@@ -172,6 +175,7 @@ class RareStates:
             )
         elif process.incarnation > len(self._cluster.processes):
             self.reached[_RETURNS[process.restart]] += 1
+            self.reached["silent return"] += process.id in self._cluster.silent
 
     def _ending(self, process: Process, state: str) -> None:
         core: Any = process.core

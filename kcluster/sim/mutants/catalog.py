@@ -139,7 +139,7 @@ def _failure(seed: int, load: Load) -> Catch | None:
     groups, consumer_groups, transactions, share_groups = load
     simulation = Simulation(
         seed, groups=groups, consumer_groups=consumer_groups, transactions=transactions,
-        share_groups=share_groups,
+        share_groups=share_groups, has_silent_kills=False,
     )  # fmt: skip
     try:
         result = simulation.run()
