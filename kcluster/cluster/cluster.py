@@ -15,7 +15,7 @@ from kcluster.basics.forks import watch
 from kcluster.basics.model import counted
 from kcluster.client.arguments import checked
 from kcluster.cluster import security, unclosed
-from kcluster.cluster.breaking import BreakingMethods
+from kcluster.cluster.breaking import ENDED, BreakingMethods
 from kcluster.cluster.clients import ClientMethods
 from kcluster.cluster.copying import CopyMethods
 from kcluster.cluster.maintenance import MaintenanceMethods
@@ -270,7 +270,8 @@ class Cluster(ClientMethods, BreakingMethods, MaintenanceMethods, WaitingMethods
                 f"Cluster.attach({self.name!r}, allow_reset=True)",
             )
         self._control.command(c.Heal())
-        self.start()
+        # A broker that is starting may wait for the end of its last session.
+        self._repair(None, {}, (*ENDED, "starting"), c.Start)
         image = self.image()
         reset(image, self.own_admin)
         if self.security.mechanisms:

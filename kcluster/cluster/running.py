@@ -44,6 +44,8 @@ class RunningCluster(OfOneProcess):
     """Whether this object can still be used."""
     _is_ephemeral: bool
     """Whether the data is deleted at the end."""
+    _has_supervisor = False
+    """False for another Kafka, which the pytest plugin uses in place of a cluster."""
 
     @property
     def security_dir(self) -> Path:
@@ -76,6 +78,7 @@ class RunningCluster(OfOneProcess):
         self._registry_url = file.registry_url
         self._first_id = file.first_id
         self._supervisor = file.control_endpoint, file.name, file.supervisor_pid
+        self._has_supervisor = True
         self._local = threading.local()
         self._connected: list[Connections] = []
 

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from kcluster.core.metadata.records import PartitionChanged
 
 POLL_MS: Final = 100
+RECORDS_S: Final = 10.0
 SHOWN_MAX: Final = 5
 """How many records the error of `records` shows."""
 
@@ -34,6 +35,8 @@ class ClusterOfTopic(Protocol):
     def consumer(self, topics: str | Iterable[str] = (), **settings: Any) -> Consumer: ...
 
     def image(self) -> ClusterImage: ...
+
+    def sessions_left_s(self) -> dict[int, float]: ...
 
     def timed_out(self, what: str, timeout: float) -> Exception: ...
 
@@ -68,11 +71,16 @@ class Topic(OfOneProcess):
         )
         return producer.wait(delivery, timeout)
 
-    def records(self, count: int | None = None, timeout: float = 10.0) -> list[ConsumerRecord]:
+    def records(
+        self, count: int | None = None, timeout: float | None = None
+    ) -> list[ConsumerRecord]:
         """All records of the topic, in the order of their timestamps.
 
         With `count`, this waits until there are at least `count` records, and raises ClusterTimeout
-        after `timeout` seconds. Without it, the result has what consumers can read now."""
+        after `timeout` seconds. Without it, the result has what consumers can read now. The default
+        is 10 s, plus the rest of the session of a broker that has ended silently."""
+        if timeout is None:
+            timeout = RECORDS_S + max(self._cluster.sessions_left_s().values(), default=0)
         deadline = clock.monotonic() + timeout
         records: list[ConsumerRecord] = []
         with self._cluster.consumer(timeouts=PATIENCE) as consumer:

@@ -24,9 +24,10 @@ T = TypeVar("T")
 
 
 class WaitingMethods(RunningCluster):
-    """Each method takes a timeout in seconds."""
+    """Each method takes a timeout in seconds. The default is 30 s, plus the rest of the session of
+    a broker that has ended silently."""
 
-    def wait_for_leader(self, partition: PartitionName, timeout: float = WAIT_S) -> int:
+    def wait_for_leader(self, partition: PartitionName, timeout: float | None = None) -> int:
         """Wait until a running broker leads the partition, and return its id."""
 
         def led(image: ClusterImage) -> int | str:
@@ -51,9 +52,12 @@ class WaitingMethods(RunningCluster):
             return [roles.find_partition(partition, image)]
 
         def in_sync(image: ClusterImage) -> str | None:
+            unnoticed = self.sessions_left_s().keys()
             for tp, state in states(image):
                 if missing := sorted(set(state.replicas) - set(state.isr)):
                     return f"{tp} has the ISR {sorted(state.isr)}, without {missing}"
+                if ended := sorted(unnoticed & state.isr):
+                    return f"broker {ended[0]} has ended silently, and is still in the ISR of {tp}"
             return None
 
         def out_of_sync(image: ClusterImage) -> Distances:
@@ -62,7 +66,7 @@ class WaitingMethods(RunningCluster):
 
         self._wait(in_sync, timeout, out_of_sync)
 
-    def wait_for_group(self, group: str, members: int = 1, timeout: float = WAIT_S) -> Group:
+    def wait_for_group(self, group: str, members: int = 1, timeout: float | None = None) -> Group:
         """Wait until the consumer group is stable and has this number of members."""
         admin = self.own_admin
 
@@ -82,12 +86,19 @@ class WaitingMethods(RunningCluster):
     ) -> T:
         """Call `check` until it returns a result instead of a text that says what is missing.
         Without a timeout, `distances` shows whether there is progress."""
-        deadline = RecoveryDeadline(clock.monotonic(), timeout)
+        left_s = max(self.sessions_left_s().values(), default=0) if timeout is None else 0
+        deadline = RecoveryDeadline(clock.monotonic() + left_s, timeout)
         while isinstance(result := check(image := self.image()), str):
             if deadline.has_passed(clock.monotonic(), distances(image)):
                 raise self.timed_out(result, STALLED_S if timeout is None else timeout)
             clock.sleep(POLL_S)
         return result
+
+    def sessions_left_s(self) -> dict[int, float]:
+        """The brokers that have ended silently and do not run again, by id, each with the time for
+        which its session can still last."""
+        processes = self._control.describe().processes if self._has_supervisor else []
+        return {p.state.id: p.session_left_ms / 1000 for p in processes if p.state.has_silent_end}
 
     def timed_out(self, what: str, timeout: float) -> ClusterTimeout:
         """The error for a wait that has ended without success, with the problems of the cluster."""

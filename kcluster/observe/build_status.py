@@ -413,6 +413,7 @@ def _broker(
         disk_used,
         disk_free,
         None if info.recovered is None else info.recovered[1] - info.recovered[0],
+        info.session_left_ms if registered is not None and not registered.is_fenced else 0,
     )
 
 

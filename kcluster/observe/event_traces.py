@@ -49,6 +49,8 @@ class Died(Action, frozen=True):
     """Why the process has failed; empty if that is not known."""
     is_commanded: bool = False
     """Whether the supervisor has ended the process, because a command required that."""
+    is_silent: bool = False
+    """Whether the other processes were not told."""
 
 
 class PowerLost(Action, frozen=True):

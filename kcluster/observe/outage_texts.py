@@ -50,16 +50,17 @@ def subject(outage: Outage) -> str:
     name = f"broker{'s' if len(names) > 1 else ''} {with_and(names)}" if names else ""
     if COORDINATOR in ids:
         name = f"coordinator and {name}" if name else "coordinator"
+    silently = " silently" if any(each.is_silent for each in outage.victims.values()) else ""
     match begun := trace_of(outage.begun):
         case FaultSet():
             return begun.text
         case Signalled(power_loss=True) if outage.kind == "killed":
-            return f"{name} lost power"
+            return f"{name} lost power{silently}"
         case Died():
-            return f"{name} ended with {begun.how}"
+            return f"{name} ended{' silently' if begun.is_silent else ''} with {begun.how}"
         case _ if outage.kind == "silent":
             return f"{name} sent no heartbeats"
-    return f"{name} {outage.kind}"
+    return f"{name} {outage.kind}{silently}"
 
 
 def facts(outage: Outage) -> list[str]:

@@ -40,6 +40,8 @@ def problems(
             if info.recovered is not None:
                 done, total = info.recovered
                 how = f": {100 * done // max(total, 1)} % of its logs are recovered"
+            elif info.session_left_ms and image is not None and image.is_alive(info.state.id):
+                how = ": the controller has not noticed its silent end yet"
             texts.append(f"{name} is {info.state.state}{how}")
         elif image is not None and info.state.id != COORDINATOR:
             registered = image.brokers.get(info.state.id)

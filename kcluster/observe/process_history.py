@@ -75,13 +75,15 @@ class ProcessHistories:
         died, signalled, asked = (self.last(id, kind) for kind in (Died, Signalled, Asked))
         if died is None:
             return UNKNOWN
+        end = read_as(died, Died)
+        silently = ", silently" if end.is_silent else ""
         if signalled is not None and signalled.incarnation == died.incarnation:
             kill = read_as(signalled, Signalled)
-            return f"{kill.signal} by kill-broker{' --power-loss' if kill.power_loss else ''}"
+            option = " --power-loss" if kill.power_loss else ""
+            return f"{kill.signal} by kill-broker{option}{silently}"
         if asked is not None and asked.incarnation == died.incarnation:
             return "stopped by stop-broker or restart"
-        end = read_as(died, Died)
-        return (f"{end.how}, {end.reason}" if end.reason else end.how) or UNKNOWN
+        return (f"{end.how}, {end.reason}" if end.reason else end.how) + silently or UNKNOWN
 
     def fencing(self, id: int, at: ClusterEvent) -> list[str]:
         """Why the broker was fenced in the controller's decision that `at` belongs to."""
@@ -129,6 +131,9 @@ class ProcessHistories:
     def silence(self, id: int, other: int, until: ClusterEvent, within_ms: int) -> list[str]:
         """Why the `other` process heard nothing from this one in the `within_ms` before `until`.
         Empty when no event says so."""
+        died = self.last(id, Died, after=self.last(id, Ready))
+        if died is not None and read_as(died, Died).is_silent:
+            return [f"its process had ended {ms(died, until)} earlier", self.end(id)]
         found = self.pause(id, until, within_ms), self.faults.between(id, other, until, within_ms)
         cause = "; ".join(filter(None, found))
         return [cause] if cause else []

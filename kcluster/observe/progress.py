@@ -48,6 +48,7 @@ def distances_of(snapshot: ClusterSnapshot) -> Iterator[tuple[Hashable, float]]:
     have to catch up."""
     yield "coordinator", snapshot.coordinator.state != "running"
     for broker in snapshot.brokers:
+        yield f"session of {broker.id}", broker.session_left_ms
         if broker.state == "running":
             yield broker.id, broker.is_fenced is not False
         else:

@@ -130,6 +130,8 @@ class BrokerStatus(msgspec.Struct, frozen=True):
     """Bytes that the broker can still write on that file system."""
     unrecovered_bytes: int | None = None
     """The bytes that are left while the broker recovers its logs at a start."""
+    session_left_ms: int = 0
+    """After a silent end: for how much longer the controller can take the broker for running."""
 
     @property
     def disk_share(self) -> float | None:

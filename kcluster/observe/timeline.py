@@ -20,6 +20,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 import msgspec
+from msgspec.structs import replace
 
 from kcluster.basics.model import COORDINATOR, NO_LEADER, TopicPartition
 from kcluster.core import traces as t
@@ -47,6 +48,10 @@ class Step(msgspec.Struct, frozen=True):
     """The last partition for `elected` and `in_sync`, the first one for `first_write`."""
     is_late: bool = False
     """The event was missed, so the step happened before `ms`."""
+    is_silent: bool = False
+    """For `died`: the other processes were not told."""
+    no_heartbeat_ms: int | None = None
+    """For `detected`: how long the controller had waited, if the broker's session has expired."""
 
 
 class Victim:
@@ -58,6 +63,10 @@ class Victim:
         self.broker_epoch = -1
         self.signalled = 0
         self.died = 0
+        self.is_silent = False
+        """Whether the other processes were not told of its end."""
+        self.no_heartbeat_ms: int | None = None
+        """How long the controller had waited, if the session has expired."""
         self.was_fenced = False
         """Whether the broker was fenced already when it was killed."""
         self.detected = 0
@@ -140,6 +149,7 @@ class Timeline:
                 victim.signalled = moment.monotonic_ns
             elif moment.event == "died":
                 self._died(victim, moment.monotonic_ns)
+                victim.is_silent = moment.is_silent
 
     def add_events(self, events: Iterable[ClusterEvent]) -> None:
         for event in events:
@@ -213,7 +223,10 @@ class Timeline:
         match trace:
             case Died() if event.incarnation == victim.incarnation:
                 self._died(victim, at)
-            case t.BrokerFenced():
+                victim.is_silent = trace.is_silent
+            case t.BrokerFenced(_, cause, silent_ms):
+                if cause == t.Cause.SESSION_EXPIRED and not victim.detected:
+                    victim.no_heartbeat_ms = silent_ms
                 victim.detected = victim.detected or at
             case t.BrokerRegistered():
                 victim.registered = victim.registered or at
@@ -250,8 +263,9 @@ class Timeline:
 
     def _elected(self, victim: Victim, tp: TopicPartition, trace: t.Elected, at: int) -> None:
         leader = trace.leader
-        if leader == victim.id and (at < victim.signalled or not victim.died or at < victim.died):
-            # The victim was elected between the reading of the image and its end.
+        has_ended = 0 < victim.died <= at and at >= victim.signalled
+        if leader == victim.id and (not has_ended or (victim.is_silent and not victim.detected)):
+            # The victim was elected after the reading of the image, and before its end was known.
             victim.led[tp] = 0
             self._epochs[tp] = trace.leader_epoch
         elif tp in victim.led:
@@ -289,6 +303,8 @@ class Timeline:
     def reached(self) -> str:
         """The stage in words, with what the next one waits for."""
         stage, victims = self.stage, self.victims.values()
+        if stage == "died" and any(victim.is_silent for victim in victims):
+            return f"{stage}: the kill was silent, and the broker's session has not ended"
         if stage == "detected":
             unled = sorted(str(tp) for victim in victims for tp, at in victim.led.items() if not at)
             return f"{stage}: no leader for {_some(unled)}"
@@ -332,10 +348,14 @@ def _steps(victim: Victim, begin: int) -> list[Step]:
         """A step that is done when it has happened in all of these partitions."""
         last, first_ms = max(times, key=lambda tp: times[tp]), ms(min(times.values()))
         steps = step(event, times[last], len(times))
-        return msgspec.structs.replace(steps, first_ms=first_ms, partition=str(last))
+        return replace(steps, first_ms=first_ms, partition=str(last))
 
-    plain = [(name, getattr(victim, name)) for name in ("signalled", "died", "detected")]
-    steps = [step(event, at) for event, at in plain if at]
+    steps = [step("signalled", victim.signalled)] if victim.signalled else []
+    if victim.died:
+        steps.append(replace(step("died", victim.died), is_silent=victim.is_silent))
+    if victim.detected:
+        detected = step("detected", victim.detected)
+        steps.append(replace(detected, no_heartbeat_ms=victim.no_heartbeat_ms))
     if victim.id != COORDINATOR and victim.is_reached("elected"):
         led = victim.led
         steps.append(step_of_all("elected", led) if led else step("elected", victim.detected, 0))

@@ -72,7 +72,8 @@ def on_processes(view: View, command: ProcessCommand) -> Action:
     match command:
         case c.Kill(_, number, after_ms):
             again = "" if after_ms is None else f", starts again in {after_ms // 1000} s"
-            done = f"{names}: {signal.Signals(number).name} sent{again}"
+            silently = " silently" if command.is_silent else ""
+            done = f"{names}: {signal.Signals(number).name} sent{silently}{again}"
         case c.Pause(_, int(for_ms)):
             done = f"{names} is paused for {for_ms // 1000} s"
         case c.Pause() | c.Stop():
@@ -176,6 +177,9 @@ def kill_menu(view: View, do: Do) -> Menu:
         Choice(key, sent.name, partial(do, on_processes(view, c.Kill(ids, sent.value))), digit)
         for key, (sent, digit) in SIGNALS.items()
     ]
+    if view.selected != COORDINATOR:
+        silently = on_processes(view, c.Kill(ids, is_silent=True))
+        choices.append(Choice("s", "SIGKILL, silently", partial(do, silently)))
     return Menu(
         f"kill {view.selected_name} with", choices, digits=view.digits,
         again=lambda key: kill_menu(view, do) if _selects(view, key) else None,

@@ -29,7 +29,12 @@ class Some:
         self.__dict__.update(fields)
 
 
-def state(leader: int = 1, isr: tuple[int, ...] = (1, 2, 3), down: tuple[int, ...] = ()) -> Any:
+def state(
+    leader: int = 1,
+    isr: tuple[int, ...] = (1, 2, 3),
+    down: tuple[int, ...] = (),
+    session_left_ms: int = 0,
+) -> Any:
     partitions = [
         Some(
             topic=topic, partition=0, leader=leader, isr=list(isr), is_offline=leader < 0,
@@ -37,7 +42,14 @@ def state(leader: int = 1, isr: tuple[int, ...] = (1, 2, 3), down: tuple[int, ..
         )
         for topic in (TOPIC, "orders")
     ]  # fmt: skip
-    brokers = [Some(id=id, state="killed" if id in down else "running") for id in (1, 2, 3)]
+    brokers = [
+        Some(
+            id=id,
+            state="killed" if id in down else "running",
+            session_left_ms=session_left_ms * (id in down),
+        )
+        for id in (1, 2, 3)
+    ]
     return Some(partitions=partitions, brokers=brokers)
 
 
@@ -62,6 +74,14 @@ def test_a_command_names_no_broker_twice() -> None:
 def test_a_role_without_a_broker_is_an_error() -> None:
     with pytest.raises(UsageError, match=r"no broker is now \{leader\}"):
         filled("kill-broker {leader}", state(leader=-1))
+
+
+def test_a_broker_whose_silent_end_is_not_noticed_has_no_role_and_is_not_in_sync() -> None:
+    assert filled("{follower}", state(down=(2,), session_left_ms=5)) == "3"
+    now = state(down=(1,), session_left_ms=5)
+    assert not is_reached("all replicas are in sync", now, TOPIC)
+    with pytest.raises(UsageError, match=r"no broker is now \{leader\}"):
+        filled("kill-broker {leader}", now)
 
 
 def test_a_seed_makes_the_same_choices() -> None:

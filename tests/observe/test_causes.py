@@ -534,3 +534,18 @@ def test_a_leader_gets_a_new_epoch_when_a_reassignment_removes_a_replica() -> No
         12:00:04.010  leader 1 → 2, epoch 2 → 3: broker 1 was fenced 7.0 ms after its process ended: SIGKILL by kill-broker
         """,  # noqa: E501
     )
+
+
+def test_a_silent_kill_is_the_cause_of_the_missing_heartbeats() -> None:
+    journal = MadeUpJournal()
+    created(journal)
+    journal.killed_silently(1_000, 1)
+    journal.started(2_000, 1)
+    expired = t.Cause.SESSION_EXPIRED
+    fenced = t.BrokerFenced(1, expired, 9_000)
+    journal.coordinator(9_503, fenced, t.Elected("orders", 0, 1, 2, 1, "isr", expired))
+    assert history(journal).changes[-1].causes == [
+        "broker 1 was fenced: no heartbeat for 9,000 ms",
+        "its process had ended 8,500 ms earlier",
+        "SIGKILL by kill-broker, silently",
+    ]

@@ -198,3 +198,23 @@ def test_two_brokers_killed_at_once_have_their_own_steps() -> None:
     timeline.add_events(journal.events)
     elected = {step.id: step.partitions for step in timeline.steps() if step.event == "elected"}
     assert elected == {1: 2, 2: 1}
+
+
+def test_silent_kills_show_the_wait_and_a_dead_broker_that_is_elected_is_no_leader() -> None:
+    journal, expired = MadeUpJournal(), t.Cause.SESSION_EXPIRED
+    timeline = begun([1, 2], image(leaders=(1,)), MadeUpJournal())
+    journal.killed_silently(1_000, 1)
+    journal.killed_silently(1_000, 2)
+    timeline.add_events(journal.events)
+    assert "the broker's session has not ended" in timeline.reached()
+    for at, dead, leader in ((9_000, 1, 2), (9_500, 2, -1)):
+        journal.events.clear()
+        fenced = t.BrokerFenced(dead, expired, 9_000)
+        journal.coordinator(at, fenced, t.Elected("orders", 0, dead, leader, 5, "isr", expired))
+        timeline.add_events(journal.events)
+    assert timeline.reached() == "detected: no leader for orders-0"
+    assert [line_of(step).strip() for step in timeline.steps() if step.id == 2] == [
+        "0.0 ms  broker 2         signalled",
+        "3.0 ms  broker 2         died silently",
+        "8,500.0 ms  broker 2         detected: fenced after 9.0 s without a heartbeat",
+    ]

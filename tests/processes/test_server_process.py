@@ -81,3 +81,27 @@ def test_a_process_that_has_run_for_long_is_restarted_soon() -> None:
 def test_an_end_by_a_signal_shows_the_name_of_the_signal() -> None:
     assert end_text(signal.SIGKILL) == "SIGKILL"
     assert end_text(3 << 8) == "exit 3"
+
+
+@pytest.mark.parametrize(
+    ("status", "commanded_end", "stays_silent"),
+    [(0, "stopped", True), (EXIT_1, "", True), (signal.SIGKILL, "killed", False)],
+)
+def test_only_an_ordinary_kill_of_the_next_process_reveals_a_silent_end(
+    status: int, commanded_end: str, stays_silent: bool
+) -> None:
+    process = started()
+    process.ends_silently = True
+    process.process_ended(signal.SIGKILL, "no", 10, 10)
+    process.launched(2, 20, 20)
+    assert process.as_state().has_silent_end
+    process.ends_silently, process.commanded_end = False, commanded_end
+    process.process_ended(status, "no", 30, 30)
+    assert process.as_state().has_silent_end == stays_silent
+
+
+def test_a_clean_shutdown_is_not_silent() -> None:
+    process = started()
+    process.ends_silently = True
+    process.process_ended(0, "no", 10, 10)
+    assert not process.as_state().has_silent_end

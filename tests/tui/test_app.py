@@ -279,12 +279,12 @@ def test_clicks_do_what_keys_do(monkeypatch: pytest.MonkeyPatch) -> None:
             await pilot.press("2", "k")
             await click("SIGTERM")
             assert app.dialog is None
-            await pilot.press("k")
+            await pilot.press("k", "s", "k")
             await click("Events")
             assert app.dialog is None, "a click beside a menu closes it"
 
     asyncio.run(run())
-    assert done == ["kcluster kill-broker 2 --signal TERM"]
+    assert done == ["kcluster kill-broker 2 --signal TERM", "kcluster kill-broker 2 --silent"]
 
 
 def test_keys_in_any_order_raise_no_error() -> None:

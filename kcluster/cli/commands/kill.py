@@ -175,8 +175,8 @@ def kill_broker(
             output.json(_as_json(plan, result, first_id))
         else:
             _print_result(plan, result)
-        if number == "KILL" and (ids or random_one or leader_of):
-            _compare_with_kafka(plan, session_ms)
+    if result.error is None and number == "KILL" and (ids or random_one or leader_of):
+        _compare_with_kafka(plan, session_ms)
     return _exit_code(result)
 
 
@@ -362,6 +362,11 @@ def _description(step: Step) -> str:
     if step.first_ms is not None and step.first_ms != step.ms:
         after = f", the first after {step.first_ms:,.1f} ms, the last {step.partition}"
     match step.event:
+        case "died" if step.is_silent:
+            return "died silently"
+        case "detected" if step.no_heartbeat_ms is not None:
+            waited = output.duration(step.no_heartbeat_ms)
+            return f"detected: fenced after {waited} without a heartbeat"
         case "detected":
             return "detected: fenced"
         case "elected" if not step.partitions:

@@ -445,4 +445,5 @@ def _moment(event: str, process: ServerProcess) -> c.Moment:
 
 
 def _death(process: ServerProcess) -> c.Moment:
-    return c.Moment("died", process.id, process.incarnation, process.ended_ns)
+    is_silent = process.silent_end_ms > 0
+    return c.Moment("died", process.id, process.incarnation, process.ended_ns, is_silent)

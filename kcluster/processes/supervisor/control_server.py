@@ -31,9 +31,9 @@ WATCH_MS_MIN = 100
 OF_PROCESSES = ("process", "chaos")
 """Types of events after which the state of a process may have changed."""
 
-STARTS = c.Start | c.Restart | c.AddBroker | c.RestoreSnapshot
+STARTS = c.Start | c.Restart | c.Heal | c.AddBroker | c.RestoreSnapshot
 WORKING_S = 0.5
-"""How often a client that waits for a start receives the progress of log recovery."""
+"""How often a client that waits for a start receives the progress of the brokers."""
 
 
 class _Follower(msgspec.Struct):

@@ -361,6 +361,8 @@ class Moment(msgspec.Struct, frozen=True):
     incarnation: int
     monotonic_ns: int
     """Time by CLOCK_MONOTONIC, which all processes of a machine share."""
+    is_silent: bool = False
+    """For `died`: whether the other processes were not told."""
 
 
 class Recovery(msgspec.Struct, frozen=True):

@@ -83,6 +83,11 @@ class MadeUpJournal:
         self.signalled(at, id)
         self.died(at + 3, id)
 
+    def killed_silently(self, at: float, id: int) -> None:
+        self.signalled(at, id)
+        fields: Fields = {"how": "SIGKILL by command", "is_silent": True}
+        self._did(at + 3, "process", "Died", "ended", id, fields)
+
     def _did(
         self, at: float, type: str, event: str, text: str, id: int, fields: Fields | None = None
     ) -> None:

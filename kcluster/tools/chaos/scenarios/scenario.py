@@ -209,7 +209,7 @@ def fill_in(command: str, state: ClusterSnapshot, topic: str, random: Random) ->
             candidates = {leader} - {NO_LEADER} if role == "leader" else {*isr} - {leader}
         else:
             candidates = running
-        ids = sorted(set(candidates) - (named if role != "leader" else set()))
+        ids = sorted(set(candidates) - unnoticed(state) - (named if role != "leader" else set()))
         if not ids:
             raise UsageError(f"no broker is now {found[0]}", ROLES[role])
         if role != "others":
@@ -218,6 +218,11 @@ def fill_in(command: str, state: ClusterSnapshot, topic: str, random: Random) ->
         return ",".join(map(str, ids))
 
     return shlex.split(_ROLE.sub(replace, command))
+
+
+def unnoticed(state: ClusterSnapshot) -> set[int]:
+    """The brokers that have ended silently, and that the metadata still takes for running."""
+    return {broker.id for broker in state.brokers if broker.session_left_ms}
 
 
 def _partition(text: str, state: ClusterSnapshot) -> PartitionStatus | None:
@@ -240,7 +245,9 @@ def is_reached(condition: str, state: ClusterSnapshot, topic: str) -> bool:
 def _condition(text: str) -> Callable[[ClusterSnapshot], bool]:
     plain = " ".join(text.split())
     if plain.lower() == _ALL_IN_SYNC:
-        return lambda state: not any(each.is_under_replicated for each in state.partitions)
+        return lambda state: (
+            not (unnoticed(state) or any(each.is_under_replicated for each in state.partitions))
+        )
     if found := _BROKER.fullmatch(plain):
         id, is_down = int(found[1]), found[2].lower() == "down"
         return lambda state: any(

@@ -13,13 +13,21 @@ import msgspec
 from kcluster.basics.interpreter import command, environment
 from kcluster.errors import UsageError
 from kcluster.observe.build_status import request_snapshot
+from kcluster.observe.event_traces import Died, trace_of
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.datadir.journal import last_events
 from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect, locate
 from kcluster.tools.chaos.judges.faults import effect_ms
-from kcluster.tools.chaos.scenarios.scenario import Scenario, Step, chosen_ms, fill_in, is_reached
+from kcluster.tools.chaos.scenarios.scenario import (
+    Scenario,
+    Step,
+    chosen_ms,
+    fill_in,
+    is_reached,
+    unnoticed,
+)
 from kcluster.wire.bus.events import ClusterEvent
 
 POLL_S: Final = 0.1
@@ -41,6 +49,8 @@ class Due(msgspec.Struct):
     step: Step
     at_s: float | None
     """Time since the beginning; None for one that waits for a state or for the step before it."""
+    killed: set[int] = set()
+    """The brokers that the step has killed silently. It is repeated only when they are fenced."""
 
 
 class Steps:
@@ -82,10 +92,16 @@ class Steps:
                 continue
             for text in due.step.commands:
                 if not is_over():
-                    self._run(text, is_over)
+                    due.killed |= self._run(text, is_over)
             self._schedule_next(due)
 
     def _is_due(self, due: Due, now_s: float) -> bool:
+        if due.killed:
+            # Otherwise a short `every` would kill faster than the cluster can notice it.
+            due.killed &= unnoticed(self._state())
+            if not due.killed:
+                due.at_s = now_s + chosen_ms(due.step.every, self._random) / 1000
+            return False
         if due.at_s is not None:
             return now_s >= due.at_s
         if due.step.waits_for_load:
@@ -107,15 +123,18 @@ class Steps:
     def _state(self) -> ClusterSnapshot:
         return request_snapshot(self._control, self._servers)
 
-    def _run(self, text: str, is_over: Callable[[], bool]) -> None:
+    def _run(self, text: str, is_over: Callable[[], bool]) -> set[int]:
+        """Run one command of a step. Returns the brokers that have ended silently meanwhile."""
         started_ms = wall_ms()
         try:
             words = fill_in(text, self._state(), self._topic, self._random)
         except UsageError as error:
             self._note(started_ms, text, error.what)
-            return
+            return set()
         problem = self._run_command(words, is_over)
-        self._note(effect_ms(self._events(started_ms), started_ms), " ".join(words), problem)
+        events = [event for event in self._events(started_ms) if event.at_ms >= started_ms]
+        self._note(effect_ms(events, started_ms), " ".join(words), problem)
+        return {e.broker for e in events if isinstance(end := trace_of(e), Died) and end.is_silent}
 
     def _events(self, since_ms: int) -> list[ClusterEvent]:
         """The end of the journal, from before `since_ms` on. Reading all of it would delay the
@@ -154,7 +173,8 @@ class Steps:
         if not process.returncode:
             return ""
         lines = problem.strip().splitlines() or [f"exit code {process.returncode}"]
-        return lines[0].removeprefix("error: ")
+        errors = [line for line in lines if line.startswith("error: ")]  # notes may come first
+        return (errors or lines)[0].removeprefix("error: ")
 
     def close(self) -> None:
         self._control.close()

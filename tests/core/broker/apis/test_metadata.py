@@ -269,3 +269,15 @@ def test_no_topic_is_created_when_the_request_forbids_it() -> None:
         response = ask(metadata, broker, request, version)
         assert response.topics[0].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         assert broker.forwarded == []
+
+
+@pytest.mark.parametrize("has_shut_down", [False, True])
+def test_like_kafka_no_fenced_broker_is_listed(has_shut_down: bool) -> None:
+    stage = Stage(2, like_kafka="4.3")
+    stage.create([1, 2])
+    broker_epoch = stage[1].core.image.brokers[2].broker_epoch
+    if has_shut_down:
+        stage.dictate(r.BrokerShuttingDown(2, broker_epoch))
+    stage.dictate(r.BrokerFenced(2, broker_epoch))
+    stage[1].asks(named("orders"), 9)
+    assert [each.node_id for each in stage[1].answer().brokers] == [1]
