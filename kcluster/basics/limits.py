@@ -87,6 +87,8 @@ class Limits(msgspec.Struct, frozen=True):
     """Transactional ids in one partition of `__transaction_state`."""
     share_states_per_shard: int = 200_000
     """Share-partitions in one partition of `__share_group_state`."""
+    fetch_session_bytes: int = 128 << 20
+    """Memory for all fetch sessions of one broker: enough for about 200,000 partitions."""
     share_session_partitions: int = 200_000
     """Partitions in all share sessions of one broker."""
     unverified_requests: int = 2_000

@@ -286,9 +286,6 @@ _WITHOUT_EFFECT: Final = {
         log.dir.failure.timeout.ms long 30000 1..
         log.flush.start.offset.checkpoint.interval.ms int 60000 0..
     """,
-    "A kcluster broker always responds to a Fetch in full, also in fetch sessions.": """
-        max.incremental.fetch.session.cache.slots int 1000 0..
-    """,
 }
 
 _INTERNAL: Final = (

@@ -10,6 +10,7 @@ only files of lower layers (see "Layers of a broker" in `docs/architecture.md`).
     cleanup                              deletes and compacts when a client requests it
     status, traffic                      the state and counters that `kcluster status` shows
     fetch_events                         events about clients that begin to read
+    fetch_sessions                       which partitions each consumer reads, and which changed
     authentication                       authenticates clients with SASL
     request_faults                       requests that fail on demand
     authorization/                       refuses what ACLs do not allow

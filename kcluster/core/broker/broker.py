@@ -32,6 +32,7 @@ from kcluster.core.broker.controller_channel import ControllerChannel, Heartbeat
 from kcluster.core.broker.coordinator_topic import LoadShard, load_shard
 from kcluster.core.broker.delayed_responses import DelayedResponses
 from kcluster.core.broker.fetch_events import FetchEvents
+from kcluster.core.broker.fetch_sessions import FetchSessions
 from kcluster.core.broker.forwards import Forwards
 from kcluster.core.broker.groups import Groups
 from kcluster.core.broker.metadata_updates import MetadataUpdates
@@ -166,6 +167,7 @@ class BrokerCore:
             producer_ids=producer_ids,
             refused_first_batches=RefusedFirstBatches(),
             fetch_events=FetchEvents(state),
+            fetch_sessions=FetchSessions(state, random),
             groups=self.groups,
             transactions=self.transactions,
             transactional_requests=TransactionalRequests(self.transactions, deadlines),
@@ -521,7 +523,8 @@ class BrokerCore:
 
             present = RequestFaults(
                 self.state, self.context.peers, self.deadlines, self._random,
-                self.context.refused_first_batches, self.admission.postpone,
+                self.context.refused_first_batches, self.context.fetch_sessions,
+                self.admission.postpone,
             )  # fmt: skip
         self.context.request_faults = present if faults else None
         if present is not None:

@@ -59,6 +59,8 @@ class Call(msgspec.Struct, eq=False):
     """Called when all earlier requests of the connection have their responses."""
     is_withheld: bool = False
     """The records of a Fetch were left out, because the client has exceeded its quota."""
+    session_id: int = 0
+    """The fetch session that the request continues. A response without the records names it."""
     mute_ms: int = 0
     """For how long the connection is not read after the response."""
     faulty_response: FaultyResponse | None = None
@@ -158,6 +160,9 @@ class ChangedResponse(Protocol):
 class FaultyResponse(Protocol):
     def of(self, call: Call, response: Message, turn: Turn) -> Message | None:
         """The response with an error. None when nothing is sent now."""
+
+    def error_for(self, topic: str) -> int:
+        """The error that the partitions of this topic get; 0 for none."""
 
 
 class Connections:

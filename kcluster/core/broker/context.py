@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call, Connections
     from kcluster.core.broker.delayed_responses import DelayedResponses
     from kcluster.core.broker.fetch_events import FetchEvents
+    from kcluster.core.broker.fetch_sessions import FetchSessions
     from kcluster.core.broker.forwards import Forwards
     from kcluster.core.broker.groups import Groups
     from kcluster.core.broker.other_brokers import OtherBrokers
@@ -51,6 +52,7 @@ class BrokerContext(msgspec.Struct, eq=False, dict=True):
     producer_ids: ProducerIds
     refused_first_batches: RefusedFirstBatches
     fetch_events: FetchEvents
+    fetch_sessions: FetchSessions
     groups: Groups
     transactions: Transactions
     transactional_requests: TransactionalRequests
@@ -66,7 +68,7 @@ class BrokerContext(msgspec.Struct, eq=False, dict=True):
         return None if self.authorization is None else self.authorization.sees(connection)
 
     def may_read(self, call: Call, turn: Turn) -> Callable[[str], bool]:
-        """Which topics ACLs let a member of a share group read. A refusal is reported."""
+        """Which topics ACLs let a client read. A refusal is reported."""
         return (
             (lambda _: True)
             if self.authorization is None

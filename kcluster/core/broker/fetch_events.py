@@ -1,11 +1,12 @@
 """Reports clients that begin to read.
 
-The first Fetch request of a connection makes an event. Fetch requests do not say whether the client
-is in a consumer group, so members of groups are reported, too.
+The first Fetch request of a connection that names a permitted topic makes an event. Fetch requests
+do not say whether the client is in a consumer group, so members of groups are reported, too.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from kcluster.core.event_rate_limit import EventRateLimit
@@ -30,18 +31,25 @@ class FetchEvents:
         """(address, client id, topic, partition) of the last client that was reported."""
         self._last_ms = 0
 
-    def begin(self, connection: Connection, request: FetchRequest, turn: Turn) -> None:
-        """Call this for the first Fetch request of a connection, before it is handled."""
-        connection.has_fetched = True
-        wanted = [(topic, part) for topic in request.topics for part in topic.partitions]
+    def begin(
+        self,
+        connection: Connection,
+        request: FetchRequest,
+        may_read: Callable[[str], bool],
+        turn: Turn,
+    ) -> None:
+        """Call this before a Fetch request is handled, until the connection `has_fetched`."""
+        names = self._state.image.topic_names
+        named = [(each.topic or names.get(each.topic_id, ""), each) for each in request.topics]
+        allowed = [(name, topic) for name, topic in named if not name or may_read(name)]
+        wanted = [part for _, topic in allowed for part in topic.partitions]
         if not wanted:
             return
-        topic, part = wanted[0]
-        name, partition, offset = "", -1, -1
-        if len(request.topics) == 1:
-            name = topic.topic or self._state.image.topic_names.get(topic.topic_id, "")
+        connection.has_fetched = True
+        name = allowed[0][0] if len(allowed) == 1 else ""
+        partition, offset = -1, -1
         if len(wanted) == 1:
-            partition, offset = part.partition, part.fetch_offset
+            partition, offset = wanted[0].partition, wanted[0].fetch_offset
         client_id = connection.client_id or ""
         reader = connection.origin.client, client_id, name, partition
         is_same = reader == self._last and turn.now_ms - self._last_ms < SAME_MS

@@ -109,6 +109,8 @@ class MetadataUpdates(msgspec.Struct, eq=False):
             context.quotas.configure(state.image.quotas)
         if state.security.has_acls and (changes.acls or is_whole):
             context.connections.forget_templates()
+            for session in context.fetch_sessions.by_id.values():
+                session.wake_all()
             context.groups.acls_changed()
         topics = {name for resource, name in changes.configs if resource == TOPIC_RESOURCE}
         if not (of_brokers or is_whole or topics):

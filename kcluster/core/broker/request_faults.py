@@ -10,6 +10,9 @@ requests take the general way through `requests.py`.
 A request that only reads has no effect that an error could prevent. So its handler always runs, and
 the error is put into the response, which then has everything else that clients need, such as the
 brokers in the response to Metadata.
+
+An incremental fetch (KIP-227) counts as a request for all topics of its session. The errors of
+fetch sessions strike only such fetches, and as a whole, as in Kafka.
 """
 
 from __future__ import annotations
@@ -35,6 +38,7 @@ from kcluster.wire.messages import fetch, produce
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.fetch_sessions import FetchSession, FetchSessions
     from kcluster.core.broker.peers import Peers
     from kcluster.core.broker.refused_first_batches import RefusedFirstBatches
     from kcluster.core.broker.state import BrokerState
@@ -45,6 +49,10 @@ _READING: Final = frozenset({
     "OffsetForLeaderEpoch", "ConsumerGroupDescribe",
 })  # fmt: skip
 """The APIs that only read, besides those whose names begin with Describe or List."""
+_OF_SESSIONS: Final = frozenset({
+    ErrorCode.FETCH_SESSION_ID_NOT_FOUND, ErrorCode.INVALID_FETCH_SESSION_EPOCH,
+    ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR,
+})  # fmt: skip
 
 
 class Late(Waiter):
@@ -69,6 +77,9 @@ class FaultyResponse:
         self._fault = fault
         self.refused: Message | None = None
         """The response for those topics of the request that the handler did not get."""
+
+    def error_for(self, topic: str) -> int:
+        return self._fault.error if self._fault.topic in ("", topic) else 0
 
     def of(self, call: Call, response: Message, turn: Turn) -> Message | None:
         """The response with the error. None when nothing is sent now."""
@@ -101,6 +112,7 @@ class RequestFaults(msgspec.Struct, eq=False):
     _deadlines: Deadlines
     _random: Random
     _first_batches: RefusedFirstBatches
+    _sessions: FetchSessions
     _postpone: Callable[[Call, memoryview], Callable[[Turn], None]]
     """Holds back a request, and all later ones of its connection, until the function that it
     returns is called."""
@@ -141,6 +153,11 @@ class RequestFaults(msgspec.Struct, eq=False):
             return None
         if is_before and not _only_reads(call):
             return self._refuse(call, request, fault, turn)
+        if fault.error in _OF_SESSIONS and isinstance(request, fetch.FetchRequest):
+            if fault.error == ErrorCode.FETCH_SESSION_ID_NOT_FOUND:
+                self._sessions.close(self._session(call, request))
+            call.respond(turn, fetch.FetchResponse(error_code=fault.error))
+            return None
         call.faulty_response = FaultyResponse(self, number, fault)
         if fault.error and isinstance(request, fetch.FetchRequest):
             request = copy.copy(request)
@@ -238,12 +255,23 @@ class RequestFaults(msgspec.Struct, eq=False):
             return False
         if fault.client_id is not None and fault.client_id != header.client_id:
             return False
+        if isinstance(request, fetch.FetchRequest):
+            if fault.error in _OF_SESSIONS and not request.is_incremental:
+                return False
+            session = self._session(call, request)
+            if session and any(each.name == fault.topic for each in session.partitions.values()):
+                return True
         # Without a list of topics, a request asks for all of them.
         return (
             not fault.topic
             or getattr(request, "topics", ()) is None
             or any(map(self.topic_filter(fault), topics_of(request)))
         )
+
+    def _session(self, call: Call, request: fetch.FetchRequest) -> FetchSession | None:
+        """The session that a request continues."""
+        id = request.session_id if request.is_incremental else 0
+        return self._sessions.find(id, call.connection.user)
 
     def topic_filter(self, fault: RequestFault) -> Callable[[Struct], bool]:
         """Whether a fault is meant for this topic of a request or a response."""

@@ -111,9 +111,9 @@ def serve(
         and len(connection.fetch_templates) < repeated_fetch.TEMPLATES_MAX
     ):
         # The handler clears some of its fields.
-        repeated_fetch.remember(broker, connection, frame, header.api_version, message)
+        repeated_fetch.remember(broker, call, frame, message, turn)
     if type(message) is FetchRequest and not connection.has_fetched:
-        broker.fetch_events.begin(connection, message, turn)
+        broker.fetch_events.begin(connection, message, broker.may_read(call, turn), turn)
     if broker.request_faults is not None and connection.number != OTHER_BROKER:
         passed = broker.request_faults.begin(call, message, frame, turn)
         if passed is None:

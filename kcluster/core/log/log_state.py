@@ -48,6 +48,10 @@ class UnfinishedSwap(Protocol):
     def synced(self, event: Synced) -> bool: ...
 
 
+class Watcher(Protocol):
+    def wake(self) -> None: ...
+
+
 class LogState:
     """`directory` is relative to the root of `files`."""
 
@@ -81,6 +85,8 @@ class LogState:
         self.written_end = 0
         """Exclusive end of the batches for which `write(2)` has returned."""
         self.high_watermark = 0
+        self.watchers: dict[Watcher, None] = {}
+        """The partitions of fetch sessions that wait for the next `wake_watchers`."""
         self.last_epoch = -1
         """Leader epoch of the last batch; -1 when the log is empty."""
         self.failure = ""
@@ -117,6 +123,16 @@ class LogState:
     def set_high_watermark(self, offset: int) -> None:
         assert offset <= self.log_end_offset, (self, offset)
         self.high_watermark = offset
+        if self.watchers:
+            self.wake_watchers()
+
+    def wake_watchers(self) -> None:
+        """Call this when a fetch may get another response: the high watermark, the log start offset
+        or the replica's role has changed (REP-14). The last stable offset changes only with these.
+        A watcher is woken once, so that a session that nobody uses does not slow down writes."""
+        watchers, self.watchers = self.watchers, {}
+        for watcher in watchers:
+            watcher.wake()
 
     def fail(self, failure: str, *, is_damage: bool = False) -> None:
         """Accept no more appends."""

@@ -137,6 +137,7 @@ def _is_expired(log: LogState, segment: Segment, turn: Turn) -> bool:
 
 def _begin_at(log: LogState, turn: Turn, offset: int) -> None:
     log.log_start_offset = offset
+    log.wake_watchers()
     if log.epochs.truncate_from_start(offset):
         log.save_epochs(turn)
     if log.note_log_start is not None:

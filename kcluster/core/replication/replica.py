@@ -100,6 +100,7 @@ class Replica(msgspec.Struct, eq=False):
         """Take the role that the metadata assigns. Returns whether the replica must be settled."""
         self.state = state
         self.me = me
+        self.log.wake_watchers()  # A follower that is out of sync sends its consumers back.
         if self.offline:
             return False
         if state.leader_epoch > self.leader_epoch:
@@ -177,6 +178,7 @@ class Replica(msgspec.Struct, eq=False):
         self, turn: Turn, incoming: Incoming, outgoing: Outgoing, error: ErrorCode
     ) -> None:
         """Give up the current role. Its waiting requests end with `error`."""
+        self.log.wake_watchers()
         if self.follower is not None:
             incoming.forget(self)
             follower, self.follower = self.follower, None

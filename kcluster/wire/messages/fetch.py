@@ -7,7 +7,7 @@ as in Kafka. The first partition with records has at least one whole batch, even
 than the limits of the request (REP-11).
 
   5   log_start_offset
-  7   incremental sessions (KIP-227); a broker may always respond with session id 0
+  7   incremental sessions (KIP-227); session id 0 in a response means that there is none
   9   current_leader_epoch, by which clients with old metadata are refused (KIP-320)
   11  rack_id and preferred_read_replica (KIP-392)
   12  last_fetched_epoch and diverging_epoch: truncation without OffsetForLeaderEpoch (KIP-595)
@@ -22,7 +22,7 @@ Sources: KIP-74, KIP-227, KIP-320, KIP-392, KIP-516, KIP-595, KIP-903, KIP-951.
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Final
 
 import msgspec
 
@@ -39,6 +39,11 @@ from kcluster.wire.codec.types import (
     Uuid,
     versions,
 )
+
+INITIAL_EPOCH: Final = 0
+"""The session epoch of a request that opens a fetch session."""
+FINAL_EPOCH: Final = -1
+"""The session epoch of a request that closes its fetch session, or has none."""
 
 
 class ReplicaState(Struct):
@@ -89,6 +94,16 @@ class FetchRequest(ApiMessage):
     topics: Annotated[list[FetchTopic], versions("0+")] = []
     forgotten_topics_data: Annotated[list[ForgottenTopic], versions("7+")] = []
     rack_id: Annotated[String, versions("11+")] = ""
+
+    @property
+    def is_incremental(self) -> bool:
+        """Whether the request continues a session, and so names only what has changed."""
+        return self.session_epoch not in (INITIAL_EPOCH, FINAL_EPOCH)
+
+    @property
+    def uses_session(self) -> bool:
+        """Whether the request opens, continues or closes a session."""
+        return self.session_id > 0 or self.session_epoch != FINAL_EPOCH
 
 
 class EpochEndOffset(Struct):

@@ -321,17 +321,6 @@ def test_a_broker_without_a_replica_names_the_leader() -> None:
     assert response.node_endpoints[0].port == 9091
 
 
-def test_fetch_sessions_are_not_supported() -> None:
-    stage = single()
-    request = fetch(0, max_wait_ms=0)
-    request.session_epoch = 0
-    stage[1].asks(request, 12)
-    assert stage[1].answer().session_id == 0
-    request.session_id, request.session_epoch = 3, 4
-    stage[1].asks(request, 12)
-    assert stage[1].answer().error_code == ErrorCode.FETCH_SESSION_ID_NOT_FOUND
-
-
 def test_unknown_topics_partitions_and_ids_have_their_errors() -> None:
     stage = single()
     request = produce(b"a")

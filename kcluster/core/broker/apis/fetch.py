@@ -26,16 +26,19 @@ The replica id in a request is ignored, because brokers replicate over the bus a
 API. So a client that sends one reads as a consumer does, and its position never counts as that of
 a follower (CVE-2018-1288).
 
-There are no fetch sessions (KIP-227): every response is complete and has session id 0, and a
-request that continues a session is refused with FETCH_SESSION_ID_NOT_FOUND.
+From version 7 on, a client may open a fetch session (KIP-227, `fetch_sessions.py`). Its later
+requests name only the partitions that it has changed, and the responses have only those with news.
+A session keeps the name of a topic id. So after the topic is deleted, its partitions get
+UNKNOWN_TOPIC_OR_PARTITION, and INCONSISTENT_TOPIC_ID once there is a new topic of that name.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
-from kcluster.basics.model import NO_EPOCH, NO_LEADER, READ_COMMITTED
+from kcluster.basics.model import NO_EPOCH, NO_LEADER, READ_COMMITTED, ZERO_TOPIC_ID, TopicPartition
 from kcluster.config import RACK_AWARE_SELECTOR
 from kcluster.core.broker import leadership
 from kcluster.core.broker.addresses import endpoints
@@ -57,6 +60,7 @@ from kcluster.wire.messages.fetch import (
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.context import BrokerContext
+    from kcluster.core.broker.fetch_sessions import CachedPartition, FetchSession
     from kcluster.core.replication.follower_state import FollowerState
     from kcluster.core.replication.leader import LeaderState
     from kcluster.core.replication.replica import Replica
@@ -69,8 +73,7 @@ KNOWS_STORAGE_ERROR: Final = 6
 NOT_LEADER_OR_FOLLOWER, so that they look for another leader (Kafka's
 KafkaApis.maybeDownConvertStorageError)."""
 _NOT_HERE: Final = frozenset({ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID})
-_INITIAL_EPOCH: Final = 0
-_FINAL_EPOCH: Final = -1
+FIRST_WITH_TOPIC_IDS: Final = 13
 
 
 class DelayedFetch(Waiter):
@@ -79,6 +82,7 @@ class DelayedFetch(Waiter):
     broker: BrokerContext
     call: Call
     request: FetchRequest
+    session: FetchSession | None
     max_bytes: int = 0
     roles: Sequence[LeaderState | FollowerState] = ()
     """The partitions' leader or follower states whose `fetches` contain this fetch."""
@@ -89,19 +93,35 @@ class DelayedFetch(Waiter):
     rack: str = ""
     """The rack in which to look for a follower; empty when the leader serves the fetch."""
     targets: Sequence[tuple[str | None, FetchTopic]] = ()
-    """(topic name, its part of the request); the name is None when the topic id is unknown."""
+    """(topic name, its part of the request); the name is None when the topic id is unknown. A
+    fetch with a session has none."""
 
     def __post_init__(self) -> None:
         request, settings = self.request, self.broker.state.settings
         self.max_bytes = self.call.fetch_bytes(request.max_bytes, settings)
         if request.rack_id and settings.text("replica.selector.class") == RACK_AWARE_SELECTOR:
             self.rack = request.rack_id
+        if self.session is not None:
+            self._take_over(self.session)
         names = self.broker.state.image.topic_names
-        by_id = self.call.header.api_version >= 13
+        by_id = self.call.header.api_version >= FIRST_WITH_TOPIC_IDS
         self.targets = [
             (names.get(topic.topic_id) if by_id else topic.topic, topic) for topic in request.topics
         ]
         _drop_repetitions(request)
+
+    def _take_over(self, session: FetchSession) -> None:
+        """Become the fetch of a session, which has taken the partitions of the request."""
+        self.request.topics = []
+        if self.request.is_incremental:
+            self.call.session_id = session.id
+        if session.fetch is not None:
+            session.fetch.wake()  # It will find that it was replaced.
+        view = self.request.isolation_level, self.rack
+        if view != session.view or self.call.faulty_response is not None:
+            session.view = view
+            session.wake_all()
+        session.fetch = self
 
     def leaders_at_end(self) -> list[LeaderState]:
         """The leaders of all partitions, if this broker leads them and the client has all their
@@ -133,13 +153,13 @@ class DelayedFetch(Waiter):
     def retry(self, turn: Turn) -> None:
         if self.is_done:
             return
-        reading = Reading(self, is_last=self.is_late)
+        reading = Reading(self, turn, is_last=self.is_late)
         if self.is_late or reading.is_enough:
             self.broker.deadlines.remove(self)
             self.respond(turn, reading)
 
     def expire(self, turn: Turn) -> None:
-        self.respond(turn, Reading(self, is_last=True))
+        self.respond(turn, Reading(self, turn, is_last=True))
 
     def wait(self, turn: Turn, roles: Sequence[LeaderState | FollowerState]) -> None:
         self.roles = roles
@@ -158,9 +178,14 @@ class DelayedFetch(Waiter):
             self.call.when_next = self.wake
             return
         self.is_done = True
+        if self.session is not None and self.session.fetch is self:
+            self.session.fetch = None
         self.call.respond(turn, reading.response)
         if not self.call.is_withheld:
-            reading.count()
+            reading.sent()
+        elif not self.request.is_incremental:
+            # The client has not learned the id of its new session.
+            self.broker.fetch_sessions.close(self.session)
 
 
 def _drop_repetitions(request: FetchRequest) -> None:
@@ -190,9 +215,12 @@ def _drop_repetitions(request: FetchRequest) -> None:
 class Reading:
     """One attempt to read what a fetch asks for, and the response that it would give."""
 
-    __slots__ = ("_broker", "_fetch", "_found", "_is_last", "has_news", "response", "roles", "size")
+    __slots__ = (
+        "_broker", "_fetch", "_found", "_included", "_is_last", "_may_read", "has_news", "response",
+        "roles", "size",
+    )  # fmt: skip
 
-    def __init__(self, fetch: DelayedFetch, *, is_last: bool = False) -> None:
+    def __init__(self, fetch: DelayedFetch, turn: Turn, *, is_last: bool = False) -> None:
         """`is_last`: the fetch has waited long enough and gets a response with whatever is
         found."""
         self._fetch = fetch
@@ -205,15 +233,19 @@ class Reading:
         """The response has an error, a preferred replica or a diverging epoch: it is sent without
         waiting for records."""
         self.roles: list[LeaderState | FollowerState] = []
+        self._included: list[tuple[CachedPartition, PartitionData]] = []
+        uses_session = fetch.request.uses_session
+        self._may_read = self._broker.may_read(fetch.call, turn) if uses_session else None
+        """None when `Authorization.begin` has checked the topics."""
         topics: list[FetchableTopicResponse] = []
         moved: set[int] = set()
-        isolation = fetch.request.isolation_level
         for name, topic in fetch.targets:
-            parts = [self._partition(name, wanted, isolation, moved) for wanted in topic.partitions]
-            topics.append(
-                FetchableTopicResponse(topic=topic.topic, topic_id=topic.topic_id, partitions=parts)
-            )
+            id = topic.topic_id
+            parts = [self._partition(name, id, wanted, moved) for wanted in topic.partitions]
+            topics.append(FetchableTopicResponse(topic=topic.topic, topic_id=id, partitions=parts))
         self.response = FetchResponse(responses=topics)
+        if fetch.session is not None:
+            self._read_session(fetch.session, moved)
         if moved:
             brokers = leadership.registered(self._broker.state, moved)
             self.response.node_endpoints = endpoints(
@@ -225,14 +257,39 @@ class Reading:
         """Whether the fetch gets a response without waiting."""
         return self.has_news or self.size >= self._fetch.request.min_bytes
 
-    def count(self) -> None:
-        """Add the bytes to the broker's traffic counters. Call this when the response is sent."""
+    def sent(self) -> None:
+        """Call this when the response is sent: it counts the bytes, and tells the session."""
         for topic, size in self._found:
             self._broker.traffic.read(topic, size)
+        for cached, part in self._included:
+            reported = None if part.error_code else (part.high_watermark, part.log_start_offset)
+            cached.sent(reported, rotates=bool(part.records) and self._fetch.request.is_incremental)
+
+    def _read_session(self, session: FetchSession, moved: set[int]) -> None:
+        """Read the partitions of a session that are not idle, and respond for those with news."""
+        self.response.session_id = session.id
+        is_replaced = session.fetch is not self._fetch
+        self.has_news = is_replaced or session.is_closed
+        if is_replaced:
+            self.response.error_code = ErrorCode.INVALID_FETCH_SESSION_EPOCH
+            return
+        topics = self.response.responses
+        for cached in sorted(session.changed, key=attrgetter("place")):
+            if cached.name is None:
+                cached.name = self._broker.state.image.topic_names.get(cached.topic_id)
+            part = self._partition(cached.name, cached.topic_id, cached.wanted, moved)
+            name = cached.name or ""
+            replica = self._broker.state.replicas.get(TopicPartition(name, part.partition_index))
+            if cached.note(part, replica):
+                self._included.append((cached, part))
+                if not topics or (topics[-1].topic, topics[-1].topic_id) != (name, cached.topic_id):
+                    topics.append(FetchableTopicResponse(topic=name, topic_id=cached.topic_id))
+                topics[-1].partitions.append(part)
 
     def _partition(
-        self, name: str | None, wanted: FetchPartition, isolation: int, moved: set[int]
+        self, name: str | None, topic_id: bytes, wanted: FetchPartition, moved: set[int]
     ) -> PartitionData:
+        isolation = self._fetch.request.isolation_level
         part = PartitionData(
             partition_index=wanted.partition,
             high_watermark=-1,
@@ -242,6 +299,10 @@ class Reading:
         try:
             if name is None:
                 raise ApiError(ErrorCode.UNKNOWN_TOPIC_ID)
+            if self._may_read is not None and not self._may_read(name):
+                raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+            if self._fetch.session is not None:
+                self._check_cached(name, topic_id, wanted.partition)
             self._read(name, wanted, part)
         except ApiError as error:
             self.has_news = True
@@ -258,6 +319,16 @@ class Reading:
                     part.current_leader = LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch)
                     moved.add(leader)
         return part
+
+    def _check_cached(self, name: str, topic_id: bytes, partition: int) -> None:
+        """Raise the errors that only a partition of a session gets here. That of a fault is among
+        them, because the session has to know which partitions have failed."""
+        faulty = self._fetch.call.faulty_response
+        if faulty is not None and faulty.error_for(name):
+            raise ApiError(ErrorCode(faulty.error_for(name)))
+        replica = self._broker.state.replicas.get(TopicPartition(name, partition))
+        if replica is not None and topic_id not in (ZERO_TOPIC_ID, replica.topic_id):
+            raise ApiError(ErrorCode.INCONSISTENT_TOPIC_ID)
 
     def _read(self, name: str, wanted: FetchPartition, part: PartitionData) -> None:
         replica = leadership.held(
@@ -386,20 +457,24 @@ class Reading:
 def handle(
     broker: BrokerContext, call: Call, request: FetchRequest, turn: Turn
 ) -> FetchResponse | None:
-    if request.session_id and request.session_epoch not in (_INITIAL_EPOCH, _FINAL_EPOCH):
-        return FetchResponse(error_code=ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
-    if not request.session_id and request.session_epoch > _INITIAL_EPOCH:
-        return FetchResponse(error_code=ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
-    fetch = DelayedFetch(broker, call, request)
-    may_wait = request.max_wait_ms > 0 and request.topics and not broker.deadlines.is_full
-    if may_wait and request.min_bytes > 0 and not fetch.rack:
+    session = None
+    if request.uses_session:
+        by_id = call.header.api_version >= FIRST_WITH_TOPIC_IDS
+        try:
+            session = broker.fetch_sessions.begin(request, call.connection.user, by_id, turn.now_ms)
+        except ApiError as error:
+            return FetchResponse(error_code=error.code)
+    has_topics = bool(session.partitions if session else request.topics)
+    fetch = DelayedFetch(broker, call, request, session)
+    may_wait = request.max_wait_ms > 0 and has_topics and not broker.deadlines.is_full
+    if may_wait and request.min_bytes > 0 and not fetch.rack and not request.uses_session:
         leaders = fetch.leaders_at_end()
         if leaders:
             fetch.wait(turn, leaders)
             return None
-    reading = Reading(fetch)
+    reading = Reading(fetch, turn)
     if reading.is_enough or not may_wait:
         fetch.respond(turn, reading)
     else:
-        fetch.wait(turn, reading.roles)
+        fetch.wait(turn, () if session else reading.roles)
     return None

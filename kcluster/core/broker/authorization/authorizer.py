@@ -11,6 +11,9 @@ ACLs do not apply to the owner of the cluster, who connects over ZeroMQ.
 or not. Topic ids are resolved to names first. An id that no topic has reaches the handler, which
 says so.
 
+**Sessions.** A request of a fetch session or a share session also reads topics that it does not
+name. So its handler checks each topic that it reads, with `may_read`.
+
 **The fast path** skips this. Its connection has sent the same request before, and all of it was
 allowed. When ACLs change, all connections forget their earlier requests.
 """
@@ -49,6 +52,7 @@ from kcluster.wire.messages.describe_topic_partitions import (
     DescribeTopicPartitionsResponse,
     TopicRequest,
 )
+from kcluster.wire.messages.fetch import FetchRequest
 from kcluster.wire.messages.produce import ProduceRequest
 
 if TYPE_CHECKING:
@@ -309,7 +313,7 @@ def _respond(call: Call, request: Message, response: Message, turn: Turn) -> Non
 
 def _is_needed(need: Need, request: Message, version: int) -> bool:
     """Whether a request in this version needs the permission at all."""
-    if need is READS_SHARED:
+    if need is READS_SHARED or (isinstance(request, FetchRequest) and request.uses_session):
         return False  # the handler checks it, with `Authorization.may_read`
     field = _field_of(type(request), need.field)
     if field is not None and (

@@ -123,9 +123,9 @@ _ALTERS_CONFIGS: Final = Needs(
 _NOTHING: Final = Needs()
 
 READS_SHARED: Final = Need(READ, TOPIC, "topics")
-"""The only permission that handlers check themselves. A share session keeps partitions that its
-requests no longer name, so the permission is checked each time before records are acquired or
-acknowledged."""
+"""The only permission that handlers check themselves. A share session or a fetch session keeps
+partitions that its requests no longer name, so the permission is checked each time before records
+are read, acquired or acknowledged."""
 
 NEEDS: Final[dict[str, Needs]] = {
     "Produce": Needs(

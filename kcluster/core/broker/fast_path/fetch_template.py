@@ -27,6 +27,11 @@ OFFSET: Final = struct.Struct(">q")
 EXAMPLE_OFFSET: Final = 0x5D1E7C0A93B2F648
 """A number that occurs nowhere else in a request or a response."""
 
+SESSION: Final = struct.Struct(">ii")
+"""Session id and session epoch, which are next to each other in a request."""
+_SESSION_ID_AT: Final = 6
+"""In the body of a response, the session id follows the throttle time and the error code."""
+
 _NUMBERS: Final = struct.Struct(">qqq")
 """High watermark, last stable offset and log start offset, which are next to each other in a
 response."""
@@ -49,22 +54,31 @@ class FetchTemplate:
         "kind",
         "leader_epoch",
         "max_bytes",
+        "middle",
         "min_bytes",
         "offset_at",
         "partition",
         "rest",
+        "session_at",
         "topic_id",
+        "view",
+        "wanted",
     )  # fmt: skip
 
     def __init__(
-        self, frame: memoryview, offset_at: int, version: int, request: FetchRequest, max_bytes: int
-    ) -> None:
-        """`offset_at` is the position of the offset in the frame. `max_bytes` limits the records
-        of a response, as the request does."""
+        self, frame: memoryview, session_at: int, offset_at: int, version: int,
+        request: FetchRequest, max_bytes: int,
+    ) -> None:  # fmt: skip
+        """`offset_at` is the position of the offset in the frame. `session_at` is that of the
+        session id for an incremental fetch, and 0 for any other. `max_bytes` limits the records of
+        a response, as the request does."""
         [topic] = request.topics
         [wanted] = topic.partitions
         self.kind = bytes(frame[KIND])
-        self.head = bytes(frame[CLIENT_ID_AT:offset_at])
+        self.head = bytes(frame[CLIENT_ID_AT : session_at or offset_at])
+        self.session_at = session_at
+        self.middle = bytes(frame[session_at + SESSION.size : offset_at]) if session_at else b""
+        self.wanted = wanted
         self.offset_at = offset_at
         self.rest = bytes(frame[offset_at + OFFSET.size :])
         self.topic_id = TopicId(topic.topic_id)
@@ -72,6 +86,8 @@ class FetchTemplate:
         """Without a name if clients name the topic by its id."""
         self.leader_epoch = wanted.current_leader_epoch
         self.is_committed = request.isolation_level == READ_COMMITTED
+        self.view = request.isolation_level, ""
+        """See `FetchSession.view`."""
         self.min_bytes = request.min_bytes
         self.max_bytes = max(min(wanted.partition_max_bytes, request.max_bytes, max_bytes), 0)
         example = PartitionData(
@@ -92,20 +108,26 @@ class FetchTemplate:
         self._fixed_bytes = self._layout.size - SIZE.size + len(self._tail)
 
     def matches(self, frame: memoryview) -> bool:
-        at = self.offset_at
+        at, session_at = self.offset_at, self.session_at
         return (
             frame[at + OFFSET.size :] == self.rest
-            and frame[CLIENT_ID_AT:at] == self.head
+            and frame[CLIENT_ID_AT : session_at or at] == self.head
+            and (not session_at or frame[session_at + SESSION.size : at] == self.middle)
             and frame[KIND] == self.kind
         )
 
     def encode_response(
-        self, correlation_id: int, numbers: tuple[int, int, int], spans: list[Span], size: int
-    ) -> list[Part]:
+        self, correlation_id: int, session_id: int, numbers: tuple[int, int, int],
+        spans: list[Span], size: int,
+    ) -> list[Part]:  # fmt: skip
         """The parts of the whole response with its length prefix. `size` is that of all spans."""
         encoded_size = varint.unsigned(size + 1) if self._is_flexible else SIZE.pack(size)
         total = self._fixed_bytes + len(encoded_size) + size
-        head = self._layout.pack(total, correlation_id, self._before, *numbers, self._after)
+        before = self._before
+        if session_id:
+            at = _SESSION_ID_AT + self._is_flexible  # A flexible header has one more byte.
+            before = before[:at] + SIZE.pack(session_id) + before[at + SIZE.size :]
+        head = self._layout.pack(total, correlation_id, before, *numbers, self._after)
         parts: list[Part] = [head + encoded_size, *spans]
         if self._tail:
             parts.append(self._tail)

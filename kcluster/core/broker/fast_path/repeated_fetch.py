@@ -8,15 +8,25 @@ correlation id change. Such a request needs no decoding, and its response no enc
 for one partition are served here, and only if there are records to send at once. In every other
 case, `serve` returns False without having responded, and `fetch.py` serves the request. So the
 rules for errors and for waiting are in one place.
+
+In a fetch session, the epoch changes too. Such a request is served here only while all other
+partitions of its session are idle.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from kcluster.basics.model import NO_EPOCH
 from kcluster.core.broker import leadership
-from kcluster.core.broker.fast_path.fetch_template import EXAMPLE_OFFSET, OFFSET, FetchTemplate
+from kcluster.core.broker.fast_path.fetch_template import (
+    EXAMPLE_OFFSET,
+    OFFSET,
+    SESSION,
+    FetchTemplate,
+)
 from kcluster.errors import CorruptLogError
 from kcluster.wire.codec.frame import KIND, SIZE
 from kcluster.wire.codec.message import encode
@@ -24,7 +34,9 @@ from kcluster.wire.messages.fetch import FetchRequest
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
+    from kcluster.core.broker.connections import Call
     from kcluster.core.broker.context import BrokerContext
+    from kcluster.core.broker.fetch_sessions import CachedPartition
     from kcluster.core.turn import Turn
 
 TEMPLATES_MAX: Final = 8
@@ -35,6 +47,10 @@ FRAME_BYTES_MAX: Final = 1024
 
 FIRST_VERSION: Final = 5
 """Responses have no log start offset before this version."""
+
+SESSION_AT: Final = 13
+"""The position of the session id in the body of a request. Up to version 14, a replica id of four
+bytes comes before it in addition."""
 
 
 def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn: Turn) -> bool:
@@ -55,6 +71,9 @@ def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn
         or template.leader_epoch not in (NO_EPOCH, replica.leader_epoch)
     ):
         return False
+    cached = _only_changed(broker, connection, template, frame) if template.session_at else None
+    if template.session_at and (cached is None or cached.name != replica.tp.topic):
+        return False
     log = replica.log
     [offset] = OFFSET.unpack_from(frame, template.offset_at)
     numbers = log.high_watermark, log.last_stable_offset, log.log_start_offset
@@ -71,35 +90,55 @@ def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn
     ):
         return False
     [correlation_id] = SIZE.unpack_from(frame, KIND.stop)
+    session_id = 0
+    if cached is not None:
+        session_id = cached.session.id
+        cached.session.advance(turn.now_ms)
+        cached.wanted = msgspec.structs.replace(template.wanted, fetch_offset=offset)
+        cached.wake()
+        cached.sent((log.high_watermark, log.log_start_offset), rotates=True)
     turn.reply(
         connection.number,
-        template.encode_response(correlation_id, numbers, found.spans, found.size),
+        template.encode_response(correlation_id, session_id, numbers, found.spans, found.size),
     )
     broker.traffic.read(replica.tp.topic, found.size)
     return True
 
 
+def _only_changed(
+    broker: BrokerContext, connection: Connection, template: FetchTemplate, frame: memoryview
+) -> CachedPartition | None:
+    """The partition of an incremental fetch, if its session expects this request and has nothing
+    else to read."""
+    id, epoch = SESSION.unpack_from(frame, template.session_at)
+    session = broker.fetch_sessions.find(id, connection.user)
+    if session is None or session.fetch or session.epoch != epoch or session.view != template.view:
+        return None
+    topic, partition = template.partition
+    cached = session.partitions.get((topic, template.topic_id, partition))
+    return cached if len(session.changed) == (cached in session.changed) else None
+
+
 def remember(
-    broker: BrokerContext,
-    connection: Connection,
-    frame: memoryview,
-    version: int,
-    request: FetchRequest,
+    broker: BrokerContext, call: Call, frame: memoryview, request: FetchRequest, turn: Turn
 ) -> None:
     """Remember the template of a request, if it is new and later ones can be served here."""
+    connection, version = call.connection, call.header.api_version
     if (
         version < FIRST_VERSION
         or len(frame) > FRAME_BYTES_MAX
-        or request.session_id
-        or request.session_epoch > 0
+        or (request.uses_session and not request.is_incremental)
+        or request.forgotten_topics_data
         or request.rack_id
         or len(request.topics) != 1
         or len(request.topics[0].partitions) != 1
         or any(template.matches(frame) for template in connection.fetch_templates)
     ):
         return
-    [wanted] = request.topics[0].partitions
-    if wanted.last_fetched_epoch != NO_EPOCH:
+    [topic] = request.topics
+    [wanted] = topic.partitions
+    name = topic.topic or broker.state.image.topic_names.get(topic.topic_id)
+    if wanted.last_fetched_epoch != NO_EPOCH or not name or not broker.may_read(call, turn)(name):
         return
     offset = wanted.fetch_offset
     wanted.fetch_offset = EXAMPLE_OFFSET
@@ -111,6 +150,7 @@ def remember(
     # elsewhere.
     if frame[start:] == body[:at] + OFFSET.pack(offset) + body[at + OFFSET.size :]:
         max_bytes = broker.state.settings.int("fetch.max.bytes")
+        session_at = start + SESSION_AT + 4 * (version <= 14) if request.is_incremental else 0
         connection.fetch_templates.append(
-            FetchTemplate(frame, start + at, version, request, max_bytes)
+            FetchTemplate(frame, session_at, start + at, version, request, max_bytes)
         )

@@ -68,6 +68,7 @@ class MeteredCall(Protocol):
     spent_ns: int
     mute_ms: int
     is_withheld: bool
+    session_id: int
 
 
 class Metered:
@@ -119,7 +120,7 @@ class Metered:
             if self.fetch is not None:
                 self.fetch.add(-size, now_ms)
             call.is_withheld = True
-            return FetchResponse(throttle_time_ms=throttle_ms)
+            return FetchResponse(throttle_time_ms=throttle_ms, session_id=call.session_id)
         if hasattr(response, "throttle_time_ms"):
             # Change a copy, because some responses are shared by several requests.
             response = msgspec.structs.replace(response, throttle_time_ms=throttle_ms)

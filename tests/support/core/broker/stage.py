@@ -17,8 +17,10 @@ from kcluster.config import Settings
 from kcluster.core.broker.broker import BrokerCore
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import (
+    ON_THE_BUS,
     Disconnected,
     Event,
+    Origin,
     Received,
     Reply,
     Request,
@@ -161,12 +163,13 @@ class Member:
         self.run(Received(source, epoch, message, payload))
 
     def asks(
-        self, request: Message, version: int, connection: int = 1, correlation: int = 7
-    ) -> None:
+        self, request: Message, version: int, connection: int = 1, correlation: int = 7,
+        origin: Origin = ON_THE_BUS,
+    ) -> None:  # fmt: skip
         parts = request_frame(request, version, correlation, "test")
         frame = bytearray(b"".join(bytes(part) for part in parts))[4:]
         self._asked[connection, correlation] = (APIS[request.KEY].key, version)
-        self.run(Request(connection, memoryview(frame)))
+        self.run(Request(connection, memoryview(frame), origin))
 
     def hangs_up(self, connection: int = 1) -> None:
         self.run(Disconnected(connection))
