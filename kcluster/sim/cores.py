@@ -13,6 +13,8 @@ from kcluster.sim.cluster import CoreArguments
 FIRST_PORT = 19092
 HANDLING_NS = 100_000
 """How long each request takes, for the quota of request time."""
+EVICTION_MS = 300
+"""After this time a fetch session may be evicted. No simulation lasts for Kafka's two minutes."""
 
 SELECTOR = "replica.selector.class"
 RACKS = ("red", "blue")
@@ -24,7 +26,7 @@ def rack_of(broker_id: int) -> str:
 
 
 def make_broker(arguments: CoreArguments) -> Core:
-    return BrokerCore(
+    core = BrokerCore(
         arguments.id,
         arguments.incarnation,
         "127.0.0.1",
@@ -38,6 +40,8 @@ def make_broker(arguments: CoreArguments) -> Core:
         stopwatch=itertools.count(1, HANDLING_NS).__next__,
         follows_silent_end=arguments.follows_silent_end,
     )
+    core.context.fetch_sessions.eviction_ms = EVICTION_MS
+    return core
 
 
 def make_controller(arguments: CoreArguments) -> Core:

@@ -101,6 +101,8 @@ class Options:
     transactions: int
     """The number of transactional ids."""
     share_groups: int
+    session_consumers: int
+    """The number of consumers that use fetch sessions."""
     keys: int
     """The number of different keys; 0 when records have no key."""
     is_compacted: bool
@@ -138,6 +140,7 @@ class Options:
             f"{self.consumer_groups} groups of consumers" if self.consumer_groups else "",
             f"{self.transactions} transactional ids" if self.transactions else "",
             f"{self.share_groups} share groups" if self.share_groups else "",
+            f"{self.session_consumers} consumers with sessions" if self.session_consumers else "",
             f"{self.keys} keys" if self.keys else "",
             f"changes: {', '.join(self.changes)}" if self.changes else "",
             f"a snapshot every {self.snapshot_records}" if self.snapshot_records else "",
@@ -192,6 +195,10 @@ def draw(seed: int) -> Options:
         min_isr = min(min_isr, 2)
     if SimCluster.stream(seed, "replica selector").random() < RACK_SEEDS:
         settings[SELECTOR] = RACK_AWARE_SELECTOR
+    sessions = SimCluster.stream(seed, "fetch sessions")
+    session_consumers = sessions.choice([0, 0, 0, 2, 3])
+    if session_consumers and sessions.random() < 0.5:
+        settings["max.incremental.fetch.session.cache.slots"] = sessions.choice(["1", "2"])
     garble = 0.02 if SimCluster.stream(seed, "noise").random() < GARBLED_SEEDS else 0.0
     faults = _faults(SimCluster.stream(seed, "kinds"), min_isr, flushes, is_compacted)
     faults = _with_roles(SimCluster.stream(seed, "kinds of roles"), faults)
@@ -216,6 +223,7 @@ def draw(seed: int) -> Options:
         consumer_groups=SimCluster.stream(seed, "consumer groups").choice([0, 0, 0, 1]),
         transactions=SimCluster.stream(seed, "transactions").choice([0, 0, 0, 0, 1, 1, 2]),
         share_groups=SimCluster.stream(seed, "share groups").choice([0, 0, 0, 0, 1, 1, 2]),
+        session_consumers=session_consumers,
         keys=keys if is_compacted or "config" in changes else 0,
         is_compacted=is_compacted,
         keeps_tombstones=keeps_tombstones,

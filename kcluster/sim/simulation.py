@@ -40,6 +40,7 @@ from kcluster.sim.clients.consumer_group_plan import ConsumerGroupPlan
 from kcluster.sim.clients.consumer_groups import begin as begin_consumer_group
 from kcluster.sim.clients.group_members import GroupLoad, GroupPlan
 from kcluster.sim.clients.raw import Producer, SimClient
+from kcluster.sim.clients.session_consumer import read_in_sessions
 from kcluster.sim.clients.share_groups import ShareLoad
 from kcluster.sim.clients.transactions import MANY_SEGMENTS, PARTITIONS, PAYMENTS, TransactionLoad
 from kcluster.sim.clients.writer import Writer
@@ -103,6 +104,7 @@ class Simulation:
         consumer_groups: int | None = None,
         transactions: int | None = None,
         share_groups: int | None = None,
+        session_consumers: int | None = None,
         skipped: Container[int] = frozenset(),
         has_silent_kills: bool = True,
     ) -> None:
@@ -115,6 +117,9 @@ class Simulation:
         self.options = options = drawing.draw(seed)
         self._choice = SimCluster.stream(seed, "load")
         self._rack_choice = SimCluster.stream(seed, "racks of consumers")
+        self._session_consumers = (
+            options.session_consumers if session_consumers is None else session_consumers
+        )
         self.transactions = TransactionLoad(
             options.transactions if transactions is None else transactions,
             SimCluster.stream(seed, "transaction plans"),
@@ -224,6 +229,8 @@ class Simulation:
             self._consume(Consumer(self._client(f"c/{tp}"), tp, is_committed=True))
             slow = Consumer(self._client(f"slow/{tp}"), tp, is_committed=True, max_bytes=300)
             self._consume(slow)
+        for number in range(self._session_consumers):
+            self._consume_in_sessions(self._member(f"sessions{number}"))
         for plan in self._plans:
             self.groups.begin(plan, self._member)
         for consumer_plan in self._consumer_plans:
@@ -340,6 +347,20 @@ class Simulation:
         if is_waited_for:
             self.consumers.append(consumer)
         consumer.client.run_task(consumer.task())
+
+    def _consume_in_sessions(self, client: SimClient) -> None:
+        """Start a consumer of all partitions that exist now."""
+        rack = client.random.choice(RACKS) if SELECTOR in self.options.settings else ""
+        max_bytes = client.random.choice([500, 1 << 20])
+        parts = [
+            Consumer(
+                client, tp, max_wait_ms=50, max_bytes=max_bytes, deleted=self._deleted, rack=rack,
+                is_committed=bool(self.transactions.plans),
+            )
+            for tp in self._lasting()
+        ]  # fmt: skip
+        self.consumers += parts
+        client.run_task(read_in_sessions(client, parts, client.random.choice([11, 12, 13, 17])))
 
     def _lasting(self) -> list[TopicPartition]:
         """The partitions with producers whose topics are never deleted."""

@@ -134,6 +134,7 @@ def run(trial: Trial, tell: Callable[[list[str]], None] = lambda journal: None) 
                 consumer_groups=mutant.consumer_groups if mutant is not None else None,
                 transactions=mutant.transactions if mutant is not None else None,
                 share_groups=share_groups,
+                session_consumers=mutant.session_consumers if mutant is not None else None,
                 skipped=skipped,
                 has_silent_kills=mutant is None,
             )

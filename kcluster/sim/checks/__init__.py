@@ -3,6 +3,7 @@
 watch                   reads the state machines after every turn: begin here
 turns                   checks the events that a process receives in a turn, and its responses
 share_watch             passes on the requests and states of share groups
+fetch_sessions          checks that fetch sessions miss no change
 transactional_offsets   checks programs that process records exactly once
 verdict                 the checks after the last fault
 peek                    reads batches of a log without changing its state

@@ -1,8 +1,8 @@
 """Reads the state machines after every turn, and reports what has changed to the checks.
 
-Only this file and `turns.py` know where the state machines keep the data for the invariants.
-They never change it. Replicas whose main values are unchanged are skipped, so that the checks stay
-fast.
+Only this file, `turns.py` and `fetch_sessions.py` know where the state machines keep the data for
+the invariants. They never change it. Replicas whose main values are unchanged are skipped, so that
+the checks stay fast.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Event, Received, StoodStill
 from kcluster.errors import ErrorCode
+from kcluster.sim.checks.fetch_sessions import check_fetch_sessions
 from kcluster.sim.checks.peek import peek, sound_batches
 from kcluster.sim.checks.turns import TurnChecks
 from kcluster.sim.clients.raw import SimClient
@@ -107,6 +108,8 @@ class Watch:
         else:
             self._turn_checks.broker(process, process.core, events)
             self._check_broker(process)
+            if not process.died_in_turn:
+                check_fetch_sessions(process.core)
             if any(isinstance(event, RetentionDue) and not event.rest for event in events):
                 self._check_disk(process, process.core)
 

@@ -56,24 +56,27 @@ class Consumer:
             if leader < 0:
                 return
             source = leader if self.reads_from < 0 else self.reads_from
-            response = yield Call(source, self._request(), self.version, 3000)
+            response = yield Call(source, self.request(), self.version, 3000)
             is_failed = response is None or response.error_code
             if not is_failed and not response.responses:
                 continue  # The consumer is over its quota.
-            result = None if is_failed else response.responses[0].partitions[0]
-            if result is not None and result.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
-                self.reads_from = -1
-                yield from self._reset(leader)
-            elif result is None or result.error_code:
-                client.forget_leader(self.tp)
-                self.reads_from = -1
-                yield Sleep(RETRY_BACKOFF_MS)
-            elif result.preferred_read_replica >= 0:
-                self.reads_from = result.preferred_read_replica
-            else:
-                self._consume_batches(result)
+            yield from self.take(None if is_failed else response.responses[0].partitions[0], leader)
 
-    def _request(self) -> f.FetchRequest:
+    def take(self, result: f.PartitionData | None, leader: int) -> Generator[Step, Any, None]:
+        """Act on the partition's part of a response. None stands for a request that has failed."""
+        if result is not None and result.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
+            self.reads_from = -1
+            yield from self._reset(leader)
+        elif result is None or result.error_code:
+            self.client.forget_leader(self.tp)
+            self.reads_from = -1
+            yield Sleep(RETRY_BACKOFF_MS)
+        elif result.preferred_read_replica >= 0:
+            self.reads_from = result.preferred_read_replica
+        else:
+            self._consume_batches(result)
+
+    def request(self) -> f.FetchRequest:
         partition = f.FetchPartition(
             partition=self.tp.partition,
             fetch_offset=self.position,

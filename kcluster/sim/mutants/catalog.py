@@ -136,10 +136,10 @@ def is_quiet(seed: int, load: Load) -> bool:
 
 
 def _failure(seed: int, load: Load) -> Catch | None:
-    groups, consumer_groups, transactions, share_groups = load
+    groups, consumer_groups, transactions, share_groups, session_consumers = load
     simulation = Simulation(
         seed, groups=groups, consumer_groups=consumer_groups, transactions=transactions,
-        share_groups=share_groups, has_silent_kills=False,
+        share_groups=share_groups, session_consumers=session_consumers, has_silent_kills=False,
     )  # fmt: skip
     try:
         result = simulation.run()

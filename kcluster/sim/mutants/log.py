@@ -248,6 +248,11 @@ LOG_MUTANTS = by_name(
         "REP-11", (), patch(PartitionLog, "read", _gives_no_more_than_asked),
     ),
     Mutant(
+        "session-is-not-woken",
+        "a fetch session does not read an idle partition again when its log changes",
+        "REP-14", (), patch(LogState, "wake_watchers", always(None)), session_consumers=2,
+    ),
+    Mutant(
         "compacts-above-high-watermark",
         "compaction removes records because of newer ones that are not committed yet",
         "INV-3, INV-16", (), patch(plan, "plan", _compacts_what_is_not_committed),

@@ -11,8 +11,9 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Any
 
-Load = tuple[int | None, int, int, int]
-"""The numbers of classic groups, consumer protocol groups, transactional ids and share groups."""
+Load = tuple[int | None, int, int, int, int]
+"""The numbers of classic groups, consumer protocol groups, transactional ids, share groups, and
+consumers with fetch sessions."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,10 +54,12 @@ class Mutant:
     transactions: int = 0
     """How many transactional ids the simulation has."""
     share_groups: int = 0
+    session_consumers: int = 0
 
     @property
     def load(self) -> Load:
-        return self.groups, self.consumer_groups, self.transactions, self.share_groups
+        others = self.transactions, self.share_groups, self.session_consumers
+        return self.groups, self.consumer_groups, *others
 
     @contextmanager
     def applied(self) -> Iterator[None]:

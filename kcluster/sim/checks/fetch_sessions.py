@@ -1,0 +1,29 @@
+"""Checks after each turn of a broker that its fetch sessions have missed no change (REP-14)."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from kcluster.check.seen import require
+
+
+def check_fetch_sessions(core: Any) -> None:
+    for session in core.context.fetch_sessions.by_id.values():
+        for cached in session.partitions.values():
+            rule = "a fetch session misses no change of its partitions"
+            detail = f"session {session.id} does not read {cached.name}-{cached.wanted.partition}"
+            require(not _is_missed(core, session, cached), "REP-14", rule, detail)
+
+
+def _is_missed(core: Any, session: Any, cached: Any) -> bool:
+    """Whether an idle partition has news, or a waiting fetch has not read one that was woken."""
+    replica = core.replicas.get((cached.name, cached.wanted.partition))
+    is_watched = replica is not None and cached in replica.log.watchers
+    if cached in session.changed:
+        return not is_watched and session.fetch is not None and not session.fetch.is_late
+    if not is_watched or not (replica.leader or replica.follower) or not replica.is_in_sync:
+        return True
+    log, (is_committed, _) = replica.log, session.view
+    end = log.last_stable_offset if is_committed else log.high_watermark
+    has_moved: bool = cached.reported != (log.high_watermark, log.log_start_offset)
+    return has_moved or cached.wanted.fetch_offset < end
