@@ -31,7 +31,8 @@ def own_cluster(brokers: int, options: list[str]) -> Iterator[Brokers]:
 
 
 @contextlib.contextmanager
-def reach(options: argparse.Namespace) -> Iterator[Brokers]:
+def reach(options: argparse.Namespace, *for_up: str) -> Iterator[Brokers]:
+    """A cluster of its own is started with the further options `for_up`."""
     # Also who is told to stop takes the cluster down.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
     if options.bootstrap:
@@ -41,7 +42,9 @@ def reach(options: argparse.Namespace) -> Iterator[Brokers]:
             yield KclusterBrokers(running_cluster(options.cluster).bootstrap, control)
     else:
         extra = [word for pair in options.X for word in ("-X", pair)]
-        with own_cluster(options.brokers, extra) as brokers:
+        if options.like_kafka:
+            extra += ["--like-kafka", options.like_kafka]
+        with own_cluster(options.brokers, [*extra, *for_up]) as brokers:
             yield brokers
 
 
@@ -51,6 +54,7 @@ def parse(parser: argparse.ArgumentParser) -> argparse.Namespace:
     parser.add_argument("--cluster")
     parser.add_argument("--bootstrap")
     parser.add_argument("--peer-script")
+    parser.add_argument("--like-kafka", metavar="VERSION")
     parser.add_argument("-X", action="append", default=[], metavar="key=value")
     options = parser.parse_args()
     if options.bootstrap and not options.peer_script:
