@@ -22,16 +22,14 @@ BROKER_ID = 1
 CLUSTER_ID = "a2NsdXN0ZXItdGVzdHMtMQ"
 WAIT_S, POLL_S = 60, 0.1
 
-SETTINGS = {
-    "auto.create.topics.enable": "false",
-    "group.initial.rebalance.delay.ms": "0",
-    "log.cleaner.dedupe.buffer.size": "2000000",
-    "offsets.topic.num.partitions": "2",
+ONE_BROKER = {
     "offsets.topic.replication.factor": "1",
+    "share.coordinator.state.topic.min.isr": "1",
+    "share.coordinator.state.topic.replication.factor": "1",
     "transaction.state.log.min.isr": "1",
-    "transaction.state.log.num.partitions": "2",
     "transaction.state.log.replication.factor": "1",
 }
+"""Without these settings, a single broker cannot create or write its internal topics."""
 
 T = TypeVar("T")
 
@@ -105,7 +103,7 @@ def running(release: str, directory: Path, settings: Mapping[str, str]) -> Itera
         port, inner_port = one.getsockname()[1], other.getsockname()[1]
     kafka, inner = Kafka(release, folder, directory, f"{HOST}:{port}"), f"{HOST}:{inner_port}"
     (directory / "log4j2.xml").write_text(tools.LOG4J)
-    own = {**SETTINGS, **settings, "log.dirs": directory / "logs"}
+    own = {**ONE_BROKER, **settings, "log.dirs": directory / "logs"}
     own["listeners"] = own["advertised.listeners"] = f"PLAINTEXT://{kafka.bootstrap}"
     with ExitStack() as stack:
         stack.callback(shutil.rmtree, directory)

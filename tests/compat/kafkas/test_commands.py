@@ -28,6 +28,13 @@ pytestmark = [pytest.mark.kafkas, pytest.mark.timeout(1200)]  # The first test m
 RELEASES = ["2.8.2", "3.6.2", "3.9.1", "4.4.0"]
 HOUR_MS = 3_600_000
 SETTINGS = {"retention.ms": "864000000", "max.message.bytes": "500000"}
+BROKER_SETTINGS = {
+    "auto.create.topics.enable": "false",
+    "group.initial.rebalance.delay.ms": "0",
+    "log.cleaner.dedupe.buffer.size": "2000000",
+    "offsets.topic.num.partitions": "2",
+    "transaction.state.log.num.partitions": "2",
+}
 METADATA = "state: größer"
 
 _numbers = itertools.count()
@@ -39,7 +46,7 @@ def kafka(
 ) -> Iterator[Kafka]:
     """The broker refuses records that are older than a day, unless their topic allows them."""
     limit = "before" if numbers(request.param) >= (3, 6) else "difference"
-    settings = {f"log.message.timestamp.{limit}.max.ms": str(24 * HOUR_MS)}
+    settings = {**BROKER_SETTINGS, f"log.message.timestamp.{limit}.max.ms": str(24 * HOUR_MS)}
     with running(request.param, tmp_path_factory.mktemp("kafka"), settings) as started:
         yield started
 
