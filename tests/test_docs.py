@@ -64,8 +64,6 @@ def test_each_difference_from_kafka_says_whether_like_kafka_removes_it() -> None
             continue
         assert head.endswith("| removed |")
         for line in rows.splitlines():
-            if line.startswith("| a fetch that asks for a session"):
-                continue
             assert line.count("|") == head.count("|"), line
             assert re.search(r"\| (yes|no|partly)\b[^|]* \|$", line), line
 
