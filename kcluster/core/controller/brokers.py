@@ -81,6 +81,10 @@ class Brokers:
         self.image = image
         self.partitions = partitions
         self.session_timeout_ms = settings.int("broker.session.timeout.ms")
+        is_periodic = settings.like_kafka is not None and settings.like_kafka >= (4, 0)
+        self._check_ms = self.session_timeout_ms // 8 if is_periodic else 1
+        """Sessions end at a multiple of this time. Kafka checks them eight times in a session, from
+        4.0 on (`QuorumController.maybeFenceStaleBrokerPeriodNs`)."""
         self.sessions: dict[int, Session] = {}
         self.expected = tuple(sorted(expected))
         """The brokers that a start of the cluster waits for."""
@@ -90,9 +94,9 @@ class Brokers:
         """The state of each process, as the supervisor last reported it."""
         self._loaded_ms = 0
         self._fenced_ms: dict[int, int] = {}
-        """When each broker was last fenced."""
+        """When each broker was last fenced; after a silent end, when its last heartbeat came."""
         self._outages_ms: dict[int, int] = {}
-        """How long each broker was fenced the last time."""
+        """How long each broker was away the last time."""
         partitions.is_expected = self._is_expected
 
     # --- start ----------------------------------------------------------------------------
@@ -188,6 +192,8 @@ class Brokers:
             return
         if known is not None and not known.is_fenced:
             self.fence(decision, [id], Cause.BROKER_RESTARTED)
+        if message.follows_silent_end and id in self._fenced_ms:
+            self._fenced_ms[id] -= self.session_timeout_ms
         broker_epoch = decision.next_offset
         decision.add(
             r.BrokerRegistered(
@@ -246,7 +252,7 @@ class Brokers:
             self.partitions.elect(decision)
 
     def outage_ms(self, broker_id: int) -> int:
-        """How long the broker was fenced before it was last unfenced. Time before the start of this
+        """How long the broker was away before it was last unfenced. Time before the start of this
         controller does not count."""
         return self._outages_ms.get(broker_id, 0)
 
@@ -326,7 +332,7 @@ class Brokers:
 
     def next_deadline(self) -> int | None:
         deadlines = [s.deadline_ms for s in self.sessions.values() if not s.is_silent]
-        return min(deadlines) if deadlines else None
+        return min(deadlines) + -min(deadlines) % self._check_ms if deadlines else None
 
     def died(self, decision: Decision, broker_id: int, incarnation: int) -> None:
         """This incarnation of a broker has ended. A later one may have registered meanwhile."""

@@ -343,7 +343,8 @@ class ControllerCore:
         with self._deciding(turn) as decision:
             outcomes = self.partitions.alter(decision, event.source, message.changes)
         self.outbox.respond(event.source, bus.PartitionAltered(message.request, outcomes))
-        if self.partitions.returned:
+        # Kafka gives leaderships back only at its periodic check.
+        if self.partitions.returned and not self.settings.like_kafka:
             outage_ms = max(map(self.brokers.outage_ms, self.partitions.returned))
             self.partitions.returned.clear()
             self._rebalance_soon(turn, outage_ms)

@@ -454,6 +454,32 @@ def test_preferred_leaders_return_together(p: Playbook) -> None:
     assert (p.partition().leader, p.partition("late").leader) == (1, 3)
 
 
+@pytest.mark.parametrize(("like_kafka", "kept_ms"), [("", 6000), ("4.3", 290_000)])
+def test_leadership_returns_late_after_a_silent_end(like_kafka: str, kept_ms: int) -> None:
+    """Clients have backed off during the whole session, not only since the fencing."""
+    p = Playbook(like_kafka=like_kafka, broker_session_timeout_ms="3000")
+    p.join(1, 2, 3)
+    p.make_topic("t", [1, 2, 3])
+    p.live(3500, [2, 3])
+    p.register(1, restart="crash", follows_silent_end=True)
+    p.heartbeat(1)
+    assert p.alter(2, [1, 2, 3]).error == 0
+    p.live(kept_ms)
+    assert p.partition().leader == 2
+    p.live(10_000)
+    assert p.partition().leader == 1
+
+
+@pytest.mark.parametrize(("like_kafka", "fenced_ms"), [("3.9", 9000), ("4.0", 9125)])
+def test_kafka_4_fences_at_its_next_check_of_the_sessions(like_kafka: str, fenced_ms: int) -> None:
+    p = Playbook(like_kafka=like_kafka)
+    p.join(1)
+    p.pass_time(fenced_ms - 1)
+    assert p.image.is_alive(1)
+    p.pass_time(1)
+    assert not p.image.is_alive(1)
+
+
 def test_rebalance_can_be_switched_off() -> None:
     p = Playbook(auto_leader_rebalance_enable="false")
     p.join(1, 2, 3)

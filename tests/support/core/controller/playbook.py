@@ -157,6 +157,7 @@ class Playbook:
         incarnation: int | None = None,
         restart: str = "clean",
         logs: list[bus.LogEnd] | None = None,
+        follows_silent_end: bool = False,
     ) -> list[Send]:
         """Register a broker. By default it reports a log for each of its partitions."""
         if incarnation is None:
@@ -172,6 +173,7 @@ class Playbook:
                 f"ipc://b{id}.{incarnation}",
                 restart,
                 self.logs_of(id) if logs is None else logs,
+                follows_silent_end=follows_silent_end,
             ),
         )
         for send in sent:
