@@ -6,6 +6,7 @@ offset, no decision is forgotten after a reply, and outdated ISR changes are ref
 """
 
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
@@ -39,6 +40,7 @@ class Member:
         self.random: Random = arguments.random
         self.image = ClusterImage()
         self.replicas = {}
+        self.context = SimpleNamespace(fetch_sessions=SimpleNamespace(by_id={}))
         self.epoch = -1
         self.heard_epoch = -1
         self.promises: list[tuple[int, bytes, int]] = []

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kcluster.sim.options import QUOTAS, draw
 from kcluster.sim.simulation import Simulation
 
-THROTTLING_SEED = 13
+THROTTLING_SEED = 38
 
 
 def test_throttled_clients_finish_and_the_cluster_converges() -> None:
