@@ -219,7 +219,7 @@ class Membership(Member):
             self.generation = NO_GENERATION
             self._lose(now_ms)
             if self._leaves:
-                self._left(now_ms)
+                self._given_up(now_ms)  # With another generation, it is still a member.
             else:
                 self._enter(State.JOINING, now_ms)
         elif code in NOT_YET:

@@ -391,6 +391,22 @@ def test_a_member_recovers_from_temporary_errors(
     assert cluster.members == {}
 
 
+def test_a_member_leaves_although_its_last_commit_has_an_old_generation() -> None:
+    """Otherwise the others would wait for it until its session ends."""
+    cluster, core = group(), member()
+    core.join(0)
+    until(cluster, [core], lambda: committed(cluster))
+    write(cluster, 3)
+    while not (taken := core.take()):
+        cluster.step_all([core])
+    core.done(taken)
+    cluster.errors["OffsetCommit"] = [ErrorCode.ILLEGAL_GENERATION]
+    core.leave(cluster.now_ms)
+    until(cluster, [core], lambda: core.is_out)
+    assert not cluster.errors["OffsetCommit"]
+    assert cluster.members == {}
+
+
 def test_a_commit_for_a_partition_that_the_coordinator_does_not_know_yet_is_repeated() -> None:
     """Without the repetition, the commit would wait until the next record (seed 1601909)."""
     cluster, core = group(), member()
