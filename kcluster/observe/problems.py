@@ -37,11 +37,11 @@ def problems(
         name = f"broker {info.state.id}" if info.state.id != COORDINATOR else "the coordinator"
         if info.state.state != "running":
             how = ""
-            if info.recovered is not None:
+            if info.session_left_ms and image is not None and image.is_alive(info.state.id):
+                how = ": the controller has not noticed its silent end yet"
+            elif info.recovered is not None:
                 done, total = info.recovered
                 how = f": {100 * done // max(total, 1)} % of its logs are recovered"
-            elif info.session_left_ms and image is not None and image.is_alive(info.state.id):
-                how = ": the controller has not noticed its silent end yet"
             texts.append(f"{name} is {info.state.state}{how}")
         elif image is not None and info.state.id != COORDINATOR:
             registered = image.brokers.get(info.state.id)

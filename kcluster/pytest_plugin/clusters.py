@@ -68,6 +68,10 @@ class Clusters:
         self._reports = FailureReports(tmp_paths)
         config.pluginmanager.register(self._reports)
         self._existing = _existing(config)
+        if self._existing is not None and config.getoption("kcluster_like_kafka"):
+            self._existing.close()
+            error = UsageError("the tests use an existing Kafka", "its release cannot be chosen")
+            _refuse("--kcluster-like-kafka", error)
 
     def __enter__(self) -> Self:
         return self

@@ -13,10 +13,15 @@ def checked_release(version: str | None) -> str | None:
     if version is None:
         return None
     if (release := release_of(version)) is None:
+        known = [*map(release_text, RELEASES)]
+        # The hint has 3.9 for kafka_2.13-3.9.1, and the oldest release for an older one.
+        near = next(
+            (each for each in known if each in version), known[0 if version < known[0] else -1]
+        )
         raise InvalidInput(
             f"{option('like_kafka')} cannot be {version!r}",
-            f"kcluster can be like Apache Kafka {', '.join(map(release_text, RELEASES))}",
-            command(like_kafka=release_text(RELEASES[-1])),
+            f"kcluster can be like Apache Kafka {', '.join(known)}",
+            command(like_kafka=near),
         )
     return release_text(release)
 
@@ -28,6 +33,6 @@ def check_release(cluster: ClusterFile, wanted: str | None) -> None:
         created = f"like Kafka {like}" if like else f"without {option('like_kafka')}"
         raise UsageError(
             f"cluster {cluster.name} is not like Kafka {wanted}",
-            f"it was created {created}, and only a new cluster can choose a release",
+            f"it was created {created}; only a new or emptied (--fresh) one can choose a release",
             command(name="OTHER", like_kafka=wanted),
         )

@@ -46,6 +46,7 @@ def test_an_unknown_release_is_refused_with_the_known_ones():
     with pytest.raises(InvalidInput, match=r"like_kafka cannot be '2\.8'") as refused:
         Cluster(like_kafka="2.8")
     assert "3.6, 3.7" in refused.value.why
+    assert refused.value.hint == 'Cluster(like_kafka="3.6")'
 
 
 def test_the_own_client_gets_no_more_than_the_release_has():

@@ -56,6 +56,9 @@ def test_one_option_makes_the_clusters_like_a_release_of_kafka(
     pytester.makeini("[pytest]\nkcluster_brokers = 1\nkcluster_like_kafka = 4.0")
     pytester.makepyfile("def test(kcluster): assert kcluster.status().like_kafka == '3.9'")
     run(None, "--kcluster-like-kafka", "3.9.1").assert_outcomes(passed=1)
+    with Cluster(1) as other:
+        result = run(None, "--kcluster-like-kafka", "3.9", "--kcluster-bootstrap", other.bootstrap)
+    result.assert_outcomes(errors=1)
 
 
 @pytest.mark.long

@@ -168,6 +168,8 @@ def kill_broker(
     session_ms = _silent_session_ms(cluster, silent)
     timeout_ms = TIMEOUT_MS + session_ms if timeout_ms is None else timeout_ms
     plan = dataclasses.replace(plan, timeout_ms=timeout_ms)
+    if check and session_ms and wait == "none":  # The load would end before the failover.
+        plan = dataclasses.replace(plan, until="elected")
     command = command_of(context, **({"seed": seed} if random_one else {}))
     result = _carry_out(cluster, plan, command, output_format)
     if result.timelines or result.check is not None:
@@ -281,7 +283,7 @@ def _print_result(plan: KillPlan, result: KillResult) -> None:
         return
     seed = "" if plan.seed is None else f", --seed {plan.seed}"
     of = f" of {plan.times}" if len(result.timelines) < plan.times else ""
-    output.data(f"{len(result.timelines)}{of} kills{seed}")
+    output.data(f"{len(result.timelines)}{of} kill{'s' * (plan.times > 1)}{seed}")
     for name, spread in spreads(result.timelines).items():
         output.data(
             f"  {name.replace('_', ' '):<12}"
