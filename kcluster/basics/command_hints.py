@@ -16,13 +16,14 @@ from collections.abc import Sequence
 from pathlib import Path
 
 SECTIONS = {
-    "Start here": ("up", "top", "kill-broker", "learn"),
+    "Start here": ("up", "top", "kill-broker", "test-app", "learn"),
     "Clusters": ("run", "down", "ls", "env", "snapshot", "forget", "purge"),
     "Topics and records": (
         "topic", "produce", "consume", "group", "groups", "transaction", "schema", "copy",
     ),
     "Watch and explain": (
-        "status", "events", "why", "logs", "metrics", "segments", "dump-segment", "verify",
+        "status", "events", "why", "clients", "logs", "metrics", "segments", "dump-segment",
+        "verify",
     ),
     "Brokers and replicas": (
         "start-broker", "stop-broker", "restart-broker", "restart", "add-broker", "remove-broker",
@@ -55,9 +56,10 @@ SYNONYMS = {
 """Other names of commands. `own_names` replaces them before anything reads the command line, so
 guards, config files, variables and hints know only one name of each command."""
 
-WITHOUT_CLUSTER = frozenset(
-    {"run", "ls", "version", "sim", "config", "completion", "dump-segment", "bench", "chaos"}
-)
+WITHOUT_CLUSTER = frozenset({
+    "run", "test-app", "ls", "version", "sim", "config", "completion", "dump-segment", "bench",
+    "chaos",
+})  # fmt: skip
 """Commands without the option -c; of groups, those in which not every command has it."""
 
 WITH_BOOTSTRAP = frozenset({

@@ -43,7 +43,8 @@ Admin
     operations          operations on the cluster, topics, configs and offsets
     group_operations    on groups, with `group_types` and `share_operations` for each type
     coordinator_operations, transaction_operations, replica_operations, security_operations,
-    throttle_operations operations on the subjects that they name
+    member_operations, throttle_operations
+                        operations on the subjects that they name
     batch_reader        operations that read record batches
     repetition          decides whether an operation repeats a request
     side_by_side        runs several operations at once

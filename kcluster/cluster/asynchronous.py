@@ -250,6 +250,7 @@ class AsyncCluster:
     show_certificate = _of_cluster(Cluster.show_certificate)
     status = _of_cluster(Cluster.status)
     clients = _of_cluster(Cluster.clients)
+    producer_connections = _of_cluster(Cluster.producer_connections)
     events = _of_cluster(Cluster.events)
     kill = _of_cluster(Cluster.kill)
     pause = _of_cluster(Cluster.pause)
@@ -257,6 +258,7 @@ class AsyncCluster:
     restart = _of_cluster(Cluster.restart)
     start = _of_cluster(Cluster.start)
     resume = _of_cluster(Cluster.resume)
+    evict = _of_cluster(Cluster.evict)
     chaos = _of_cluster(Cluster.chaos)
     copy = _cancellable(Cluster.copy)
     reset = _of_cluster(Cluster.reset)
@@ -298,6 +300,18 @@ class AsyncBegunFault:
         self.text = fault.text
         self.begun = fault
         self._calls = calls
+
+    async def is_active(self) -> bool:
+        """See `BegunFault.is_active`."""
+        return await self._calls.run(lambda: self.begun.is_active)
+
+    async def struck(self) -> int:
+        """See `BegunFault.struck`."""
+        return await self._calls.run(lambda: self.begun.struck)
+
+    async def wait(self, count: int = 1, timeout: float = 30.0) -> list[str]:
+        """See `BegunFault.wait`."""
+        return await self._calls.run(self.begun.wait, count, timeout)
 
     async def heal(self) -> None:
         """End it. Does nothing when it has ended already."""

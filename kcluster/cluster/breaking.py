@@ -52,7 +52,7 @@ class BreakingMethods(RunningCluster):
         """Breaks parts of the cluster whose processes keep running."""
         return Faults(self._command)
 
-    def _command(self, command: c.SetFault | c.Heal) -> c.Done:
+    def _command(self, command: c.SetFault | c.Heal | c.DescribeFault) -> c.Done:
         """Each thread has a connection of its own."""
         return self._control.command(command)
 
@@ -60,6 +60,11 @@ class BreakingMethods(RunningCluster):
         """End these faults. Without arguments, end all faults, continue paused processes, and
         restart brokers whose logs have failed."""
         self._command(c.Heal([fault.number for fault in faults]))
+
+    def evict(self, group: str, *members: str) -> list[str]:
+        """Remove these members from a group, or all, and return their member ids. A member is named
+        by its member id or its instance id. See `Admin.remove_members`."""
+        return self.own_admin.remove_members(group, members or None)
 
     def chaos(
         self,

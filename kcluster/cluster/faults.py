@@ -12,19 +12,25 @@ with its `with` block, after `duration`, or with `heal`.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Self, TypeAlias
+from typing import Final, Self, TypeAlias
 
 import msgspec
 
+from kcluster.basics import clock
+from kcluster.basics.model import counted
+from kcluster.cluster.timeout import ClusterTimeout
+from kcluster.errors import InvalidInput
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.faults import ActiveFault, ClientFault, DiskFault, Fault, parse_link
 from kcluster.wire.bus.request_fault import RequestFault
 
-Command: TypeAlias = Callable[[c.SetFault | c.Heal], c.Done]
+Command: TypeAlias = Callable[[c.SetFault | c.Heal | c.DescribeFault], c.Done]
 """Has the supervisor carry out a command."""
 
 Side: TypeAlias = int | str | Iterable[int | str]
 """One side of a link: a broker id, "coordinator", "all", or several of them."""
+
+POLL_S: Final = 0.01
 
 
 class BegunFault:
@@ -38,6 +44,41 @@ class BegunFault:
 
     def __repr__(self) -> str:
         return f"<fault {self.number}: {self.text}>"
+
+    @property
+    def is_active(self) -> bool:
+        """Whether it has neither ended nor been healed."""
+        return self._command(c.DescribeFault(self.number)).is_active
+
+    @property
+    def struck(self) -> int:
+        """How many requests have met it, also after its end. A late request counts from the start
+        of its delay. Raises InvalidInput unless it is a request fault."""
+        return self._strikes()[0]
+
+    def wait(self, count: int = 1, timeout: float = 30.0) -> list[str]:
+        """Wait until `count` requests have met it, and return the first 20 client ids of all that
+        have. Raises ClusterTimeout after `timeout`, and at once when the fault has ended before."""
+        deadline = clock.monotonic() + timeout
+        while True:
+            struck, client_ids, is_active = self._strikes()
+            if struck >= count:
+                return client_ids
+            if not is_active or clock.monotonic() >= deadline:
+                when = f"after {timeout:g} s" if is_active else "at its end"
+                met = f"{struck:,} of {counted(count, 'request')}"
+                raise ClusterTimeout(f"{when}, fault {self.number} had struck {met}", self.text)
+            clock.sleep(POLL_S)
+
+    def _strikes(self) -> tuple[int, list[str], bool]:
+        done = self._command(c.DescribeFault(self.number))
+        [shown] = done.faults
+        if shown.struck is None:
+            raise InvalidInput(
+                f"fault {self.number} counts no requests",
+                f"it is a {shown.kind} fault, and only request faults count what they strike",
+            )
+        return shown.struck, shown.client_ids, done.is_active
 
     def heal(self) -> None:
         """End it. Does nothing when it has ended already."""
@@ -122,6 +163,7 @@ class Faults:
         close: bool = False,
         after: bool = False,
         topic: str = "",
+        partition: int | None = None,
         client_id: str | None = None,
         first: int = 1,
         times: int = 0,
@@ -131,13 +173,15 @@ class Faults:
     ) -> BegunFault:
         """Respond to requests of an API with an error, late, or not at all; without `api`, to all.
         With `after`, they take effect first. `times` is the number of requests that fail, from the
-        one with the number `first` on."""
+        one with the number `first` on. An error for a `topic`, or for one `partition` of it, leaves
+        the rest of a request alone."""
         from kcluster.wire.names import api_key, error_code  # noqa: PLC0415 - rarely needed
 
         fault = RequestFault(
             brokers=[*brokers],
             api=None if api is None else api_key(api),
             topic=topic,
+            partition=partition,
             client_id=client_id,
             error=error_code(str(int(error) if isinstance(error, int) else error)) if error else 0,
             delay_ms=int(delay * 1000),

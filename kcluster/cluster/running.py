@@ -16,7 +16,7 @@ from kcluster.cluster.connections import Connections
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import InvalidInput, NotRunning, UsageError
 from kcluster.observe.build_status import request_snapshot
-from kcluster.observe.clients import connected_clients
+from kcluster.observe.clients import connected_clients, producers
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.datadir.journal import read_events
 from kcluster.supervisor_client.control import BusClient, ControlClient
@@ -149,6 +149,11 @@ class RunningCluster(OfOneProcess):
         """The open TCP connections of each running broker, by broker id. A client usually has
         several."""
         return connected_clients(self._control, self._servers)
+
+    def producer_connections(self) -> dict[tuple[int, int, int], ClientConnection]:
+        """The TCP connections that have sent records, also the last 200 closed ones of each running
+        broker; by the broker's id, and the `number` and `first_write_ms` of the connection."""
+        return producers(self._control, self._servers)
 
     def events(self) -> list[ClusterEvent]:
         """All events of the cluster, as `kcluster events -o jsonl` has them."""

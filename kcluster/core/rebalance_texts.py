@@ -11,6 +11,7 @@ MEMBER_CHANGES = {
     t.MemberChange.SUBSCRIBED: "changed its subscription",
     t.MemberChange.GAVE_UP: "gave up partitions, which began the second round",
     t.MemberChange.LEFT: "left",
+    t.MemberChange.EVICTED: "was evicted by an admin client",
     t.MemberChange.POLLED_TOO_LATE: "left after {} without a poll (max.poll.interval.ms)",
     t.MemberChange.SESSION_EXPIRED: "was removed after {} without a heartbeat (session timeout)",
     t.MemberChange.JOINED_TOO_LATE: "was removed: it did not join again in {} (rebalance timeout)",

@@ -315,6 +315,8 @@ class MemberChange:
     GAVE_UP: Final = "gave up"
     """It has given up partitions, and begins the second round of a cooperative rebalance."""
     LEFT: Final = "left"
+    EVICTED: Final = "evicted"
+    """An admin client has removed it."""
     POLLED_TOO_LATE: Final = "poll timeout"
     SESSION_EXPIRED: Final = "session timeout"
     JOINED_TOO_LATE: Final = "join timeout"

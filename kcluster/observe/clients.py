@@ -2,9 +2,28 @@
 
 from __future__ import annotations
 
+from typing import Final, NamedTuple
+
 from kcluster.supervisor_client.control import BusClient, ControlClient, running_brokers
 from kcluster.wire.bus import monitoring
 from kcluster.wire.security import ANONYMOUS
+
+PRODUCERS_MS: Final = 1_000
+"""How long `producers` waits for a broker."""
+
+
+class ClientRow(NamedTuple):
+    """All connections with the same user, client id, library and address."""
+
+    user: str
+    client_id: str
+    library: str
+    address: str
+    settings: str = ""
+    topics: str = ""
+
+
+HEAD: Final = ClientRow("USER", "CLIENT ID", "LIBRARY", "ADDRESS", "SETTINGS", "TOPICS")
 
 
 def connected_clients(
@@ -20,6 +39,48 @@ def connected_clients(
         assert isinstance(response, monitoring.Connections)
         connections[id] = response.connections
     return connections
+
+
+def producers(
+    control: ControlClient, servers: BusClient
+) -> dict[tuple[int, int, int], monitoring.ClientConnection]:
+    """The TCP connections that have sent records, also the last closed ones of each running broker.
+    The keys are the broker's id, and the `number` and `first_write_ms` of the connection."""
+    running = running_brokers(control.states())
+    found: dict[tuple[int, int, int], monitoring.ClientConnection] = {}
+    for id, (response, _) in servers.ask(
+        running, monitoring.DescribeConnections, PRODUCERS_MS
+    ).items():
+        assert isinstance(response, monitoring.Connections)
+        every = response.connections + response.closed
+        found |= {(id, it.number, it.first_write_ms): it for it in every if it.writes_to}
+    return found
+
+
+def client_rows(found: dict[int, list[monitoring.ClientConnection]]) -> dict[ClientRow, list[int]]:
+    """The clients in a result of `connected_clients`, with the broker of each connection."""
+    clients: dict[ClientRow, list[tuple[int, monitoring.ClientConnection]]] = {}
+    for broker, connections in found.items():
+        for each in connections:
+            library = f"{each.software} {each.software_version}".strip()
+            row = ClientRow(each.user, each.client_id, library, each.address)
+            clients.setdefault(row, []).append((broker, each))
+    rows = {}
+    for row, its in clients.items():
+        settings = sorted({word for _, each in its for word in _settings(each) if word})
+        reads = ",".join(sorted({topic for _, each in its for topic in each.reads_from}))
+        writes = ",".join(sorted({topic for _, each in its for topic in each.writes_to}))
+        topics = f"{reads and 'reads '}{reads} {writes and 'writes '}{writes}".strip()
+        rows[row._replace(settings=" ".join(settings), topics=topics)] = [id for id, _ in its]
+    return rows
+
+
+def _settings(client: monitoring.ClientConnection) -> list[str]:
+    if client.acks is None:
+        return [client.isolation_level]
+    kind = "idempotent" if client.is_idempotent else "not-idempotent"
+    acks = f"acks={'all' if client.acks == -1 else client.acks}"
+    return [acks, "transactional" if client.is_transactional else kind, client.isolation_level]
 
 
 def client_text(client: monitoring.ClientConnection) -> str:

@@ -116,11 +116,20 @@ def _named(cls: Any, asked: Any) -> list[Any]:
 
 
 def put_error(
-    api_key: int, response: Message, error: int, is_selected: IsSelected | None = None
+    api_key: int,
+    response: Message,
+    error: int,
+    is_selected: IsSelected | None = None,
+    partition: int | None = None,
 ) -> None:
-    """Replace the results in a response by an error: all of them, or those of the topics that are
-    meant."""
-    _put(response, error, is_selected)
+    """Replace the results in a response by an error: all of them, those of the topics that are
+    meant, or those of one partition of these topics."""
+    if partition is None:
+        _put(response, error, is_selected)
+    else:
+        for topic in filter(is_selected, topics_of(response)):
+            for part in partitions_in(topic, partition):
+                _put(part, error, None)
     if api_key in _ONLY_IN_PARTS:
         response.error_code = 0  # type: ignore[attr-defined]
 
@@ -153,24 +162,56 @@ def topics_of(request: Struct) -> Iterator[Struct]:
                     yield from topics_of(each)
 
 
-def has_topics(cls: type[Struct]) -> bool:
-    """Whether requests of this class can name topics."""
+def partitions_in(topic: Struct, partition: int) -> list[Any]:
+    """What a topic of a request or a response has about the partition with this number."""
+    parts = getattr(topic, _partition_list(type(topic)), None) or ()
+    return [part for part in parts if _number_of(part) == partition]
+
+
+def _number_of(part: Any) -> int:
+    """The number of a partition. Some requests have plain numbers in place of structs."""
+    names = ("partition_index", "partition", "index", "partition_id")
+    number: int = next((getattr(part, name) for name in names if hasattr(part, name)), part)
+    return number
+
+
+@functools.cache
+def _partition_list(cls: type[Struct]) -> str:
+    """The field with the partitions of a topic. Empty if topics of this class have none."""
+    return next((f.name for f in fields_of(cls) if f.is_array and "partition" in f.name), "")
+
+
+def has_topics(cls: type[Struct], *, with_partitions: bool = False) -> bool:
+    """Whether requests of this class can name topics, or partitions of topics."""
     return any(
-        _is_topic(field.type) or has_topics(field.type)
+        (_is_topic(field.type) and (not with_partitions or _partition_list(field.type)))
+        or has_topics(field.type, with_partitions=with_partitions)
         for field in fields_of(cls)
         if field.is_array and isinstance(field.type, type)
     )
 
 
-def divide(request: Message, is_selected: IsSelected) -> tuple[Message, Message | None]:
-    """Two requests in place of one: for the topics that are meant, and for the others. The second
-    is None when there are no others, or when the request names topics only within other things."""
+def divide(
+    request: Message, is_selected: IsSelected, partition: int | None = None
+) -> tuple[Message, Message | None]:
+    """Two requests in place of one: for the topics that are meant, or one partition of them, and
+    for the rest. The second is None when there is no rest, or when the request names topics only
+    within other things."""
     selected, others = request, request
     has_others = False
     for field in fields_of(type(request)):
         if field.is_array and isinstance(field.type, type) and _is_topic(field.type):
             selected, _ = split(selected, field.name, is_selected)
             _, others = split(others, field.name, is_selected)
+            if partition is not None and (name := _partition_list(field.type)):
+                halves = [
+                    split(topic, name, lambda part: _number_of(part) == partition)
+                    for topic in getattr(selected, field.name)
+                ]
+                setattr(selected, field.name, [half for half, _ in halves])
+                for _, rest in halves:
+                    if getattr(rest, name):
+                        getattr(others, field.name).append(rest)
             has_others = has_others or bool(getattr(others, field.name))
     return selected, others if has_others else None
 
@@ -211,6 +252,18 @@ def join(response: Message, more: Message) -> None:
         if field.is_array and _has_error(field.type):
             responses = [*getattr(response, field.name), *getattr(more, field.name)]
             setattr(response, field.name, responses)
+
+
+def join_partitions(response: Message, more: Message, is_selected: IsSelected) -> None:
+    """Like `join`, for the two halves of a request that `divide` has made. The topic that is meant
+    is in the result only once, because some clients keep only its last entry."""
+    topic = next(filter(is_selected, topics_of(response)), None)
+    if topic is None:
+        join(response, more)
+    else:
+        name = _partition_list(type(topic))
+        for refused in topics_of(more):
+            getattr(topic, name).extend(getattr(refused, name))
 
 
 def places_in(request: Message) -> dict[str | bytes, int]:

@@ -36,6 +36,7 @@ OPERATIONS = {
         "groups describe_group describe_groups delete_group committed commit delete_offsets"
         " coordinator"
     ),
+    "member_operations": "remove_members",
     "transaction_operations": (
         "transactions describe_transactions open_transactions fence_producer abort_transaction"
     ),

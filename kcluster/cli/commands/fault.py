@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 import typer
 
+from kcluster.basics.model import counted
 from kcluster.cli.commands.brokers import All, Ids, check_ids
 from kcluster.cli.framework import output
 from kcluster.cli.framework.numbers import percentage, size
@@ -51,6 +52,8 @@ ForTime = Annotated[str | None, shared("--for TIME", "End the fault after this t
 def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE) -> None:
     """List the active faults.
 
+    STRUCK says how many requests have met a request fault.
+
     \b
     kcluster fault ls
     """
@@ -69,12 +72,46 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
                 fault.effect,
                 output.duration(max(0, now_ms - fault.since_ms)),
                 None if fault.ends_ms is None else output.duration(max(0, fault.ends_ms - now_ms)),
+                fault.struck,
             ]
             for fault in active
         ]
-        output.table(["NUMBER", "FAULT", "EFFECT", "SINCE", "ENDS IN"], rows, numbers=["NUMBER"])
+        columns = ["NUMBER", "FAULT", "EFFECT", "SINCE", "ENDS IN", "STRUCK"]
+        output.table(columns, rows, numbers=["NUMBER", "STRUCK"])
     else:
         output.note("no fault is active; to begin one: kcluster fault --help")
+
+
+@app.command()
+def wait(
+    number: int = argument("NUMBER", "Number of a request fault, which may have ended."),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    times: int = option("--times N", "How many requests have to meet it.", 1, min=1),
+    timeout: str = option("--timeout TIME", "Give up after this time.", default="30s"),
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Wait until a request fault has struck.
+
+    The command fails at once when the fault has ended before that.
+
+    \b
+    kcluster fault wait 1
+    kcluster fault wait 1 --times 3 --timeout 2m
+    """
+    from kcluster.cluster.faults import BegunFault
+    from kcluster.supervisor_client.find import connect
+    from kcluster.wire.bus.control import DescribeFault
+
+    timeout_s = milliseconds(timeout) / 1000
+    with connect(cluster) as control:
+        [shown] = control.command(DescribeFault(number)).faults
+        BegunFault(shown, control.command).wait(times, timeout_s)
+        [shown] = control.command(DescribeFault(number)).faults
+    if output_format is Format.JSON:
+        output.json({"schema": 1, "faults": [shown]})
+    else:
+        ids = ", ".join(map(repr, shown.client_ids))
+        output.tick(f"fault {number} has struck {counted(shown.struck or 0, 'request')}, of {ids}")
 
 
 @app.command()
@@ -177,6 +214,7 @@ def request(
         "--api NAME", "Only requests of this API, such as Produce or JoinGroup.", default=""
     ),
     topic: str = option("--topic NAME", "Only requests for this topic.", default=""),
+    partition: int | None = option("--partition N", "Only this partition of --topic.", min=0),
     client_id: str | None = option("--client-id ID", "Only requests of clients with this id."),
     error: str = option(
         "--error NAME", "The error, such as NOT_LEADER_OR_FOLLOWER or 6.", default=""
@@ -208,6 +246,7 @@ def request(
         brokers=broker_ids(ids),
         api=api_key(api) if api else None,
         topic=topic,
+        partition=partition,
         client_id=client_id,
         error=error_code(error) if error else 0,
         delay_ms=_ms(delay),

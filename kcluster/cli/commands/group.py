@@ -237,6 +237,42 @@ def members(
 
 
 @app.command()
+def evict(
+    name: Name,
+    ids: list[str] | None = argument("[MEMBER...]", "Member ids or instance ids.", default=None),
+    all: bool = flag("--all", "Remove all members."),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Remove members from a group at once.
+
+    Their partitions go to other members before their sessions have ended. A member that still runs
+    joins again.
+
+    \b
+    kcluster group evict billing worker-1
+    kcluster group evict billing --all
+    """
+    at = where(cluster, bootstrap)
+    hint = naming("group members", name, at)
+    if all == bool(ids):
+        raise InvalidInput("group evict needs either members or --all", "", hint)
+    with coordinators_admin(cluster, bootstrap) as admin:
+        _described(admin, [name], at, with_offsets=False)
+        try:
+            evicted = admin.remove_members(name, ids or None)
+        except ApiError as error:
+            if error.code is ErrorCode.UNKNOWN_MEMBER_ID:
+                raise NotFound(error.message or "", error.code.name, hint) from None
+            raise
+    if output_format is Format.JSON:
+        output.json({"schema": SCHEMA, "group": name, "evicted": evicted})
+    else:
+        output.tick(f"group {name}: {counted(len(evicted), 'member')} evicted")
+
+
+@app.command()
 def config(
     name: Name,
     pairs: list[str] | None = option("-X KEY=VALUE", "Set a group setting; can be repeated."),

@@ -22,7 +22,7 @@ READS: Final = frozenset({
     "schema check", "acl ls", "acl why", "forget",
     # These commands refuse any saved name, and say why.
     "env", "doctor", "events", "why", "logs", "metrics", "segments", "verify", "fault ls",
-    "user ls", "quota ls", "cert show", "snapshot ls", "chaos report",
+    "user ls", "quota ls", "cert show", "snapshot ls", "chaos report", "clients", "fault wait",
 })  # fmt: skip
 """Commands that change nothing in the cluster of -c."""
 

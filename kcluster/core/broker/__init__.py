@@ -30,6 +30,7 @@ only files of lower layers (see "Layers of a broker" in `docs/architecture.md`).
     bus_requests                         requests to other brokers
     peers, other_brokers                 which other processes are running
     connections, connection, quotas/     clients: their open requests and their quotas
+    client_usage                         how each client produces and fetches
     pending_work                         what a turn has changed, until its end
     state                                the state of the broker; all other files may use it
 """

@@ -77,7 +77,7 @@ from kcluster.core.watchers import WatchersDue
 from kcluster.errors import errno_name
 from kcluster.wire.bus import cleanup, clock_moves, monitoring, sealing
 from kcluster.wire.bus import servers as bus
-from kcluster.wire.bus.faults import SetFaults
+from kcluster.wire.bus.faults import ClientFault, SetFaults
 from kcluster.wire.bus.request_fault import RequestFault
 
 
@@ -354,6 +354,8 @@ class BrokerCore:
             woken, pending_work.woken = pending_work.woken, {}
             for waiter in woken:
                 waiter.retry(turn)
+        if self.context.request_faults is not None:
+            self.context.request_faults.report(turn)
         if self.state.is_closing:
             self.shutdown.settle(turn)
             self.has_stopped = self.shutdown.is_complete
@@ -410,7 +412,7 @@ class BrokerCore:
     # --- clients --------------------------------------------------------------------------
 
     def _disconnected(self, event: Disconnected, turn: Turn) -> None:
-        connection = self.connections.disconnected(event.connection)
+        connection = self.connections.disconnected(event.connection, turn.now_ms)
         if connection is not None:
             self.admission.disconnected(connection)
         if self.context.used_shares is not None:
@@ -515,6 +517,7 @@ class BrokerCore:
             for number, fault in message.faults.items()
             if isinstance(fault, RequestFault)
         }
+        self.connections.has_client_fault = ClientFault in map(type, message.faults.values())
         present = self.context.request_faults
         if present is None and faults:
             from kcluster.core.broker.request_faults import (  # noqa: PLC0415 - rarely needed

@@ -86,6 +86,16 @@ class Connection(msgspec.Struct, eq=False):
     software: str = ""
     """The name of the client library, if the client has sent it (KIP-511)."""
     software_version: str = ""
+    acks: int | None = None
+    """`client_usage.py` sets this field and the following ones: see `ClientConnection`."""
+    is_idempotent: bool = False
+    is_transactional: bool = False
+    first_write_ms: int = 0
+    has_one_record: bool = False
+    """Whether it has sent only the first record of a producer, and the broker has not closed it."""
+    isolation_level: str = ""
+    writes_to: dict[str, None] = {}
+    reads_from: dict[str, None] = {}
 
     def __post_init__(self) -> None:
         self.user = self.origin.user or ANONYMOUS

@@ -14,12 +14,14 @@ so its state is dropped when all its requests have their responses.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
 from kcluster.basics.model import java_address
+from kcluster.core.broker import client_usage
 from kcluster.core.broker.connection import Connection, Gate, OpenRequest
 from kcluster.core.turn import ON_THE_BUS, Buffer, Files, Origin, Part, Span, Turn
 from kcluster.errors import ErrorCode
@@ -39,6 +41,9 @@ BUS_CLIENT_MS: Final = 10_000
 BUS_CLIENTS_MAX: Final = 1_000
 """How many clients on ZeroMQ are counted. When there are more, the one whose last request is oldest
 is forgotten."""
+
+CLOSED_MAX: Final = 200
+"""How many connections of producers are remembered after their end: the last ones."""
 
 _LENGTH_PREFIX_BYTES: Final = 4
 NO_BODY: Final = memoryview(b"")
@@ -161,8 +166,8 @@ class FaultyResponse(Protocol):
     def of(self, call: Call, response: Message, turn: Turn) -> Message | None:
         """The response with an error. None when nothing is sent now."""
 
-    def error_for(self, topic: str) -> int:
-        """The error that the partitions of this topic get; 0 for none."""
+    def error_for(self, topic: str, partition: int) -> int:
+        """The error that this partition gets; 0 for none."""
 
 
 class Connections:
@@ -174,6 +179,9 @@ class Connections:
         self.gate_of: Callable[[Connection], Gate] | None = None
         """Makes the gate of a new TCP connection. None when clients need not authenticate."""
         self.throttled = monitoring.Throttled()
+        self.closed: deque[monitoring.ClientConnection] = deque(maxlen=CLOSED_MAX)
+        self.has_client_fault = False
+        """Whether a fault breaks the connections of this broker."""
         self._bus_clients: dict[int, int] = {}
         """The time of the last request of each client on ZeroMQ, the oldest first."""
 
@@ -222,6 +230,7 @@ class Connections:
         """Close a connection. Responses that were sent before still arrive, and requests that have
         no response yet never get one."""
         connection.calls.clear()
+        connection.has_one_record = False
         if connection.number >= 0:
             turn.closes.append(connection.number)
         elif self.by_number.pop(connection.number, None) is not None:
@@ -249,10 +258,15 @@ class Connections:
             del clients[first]
         return len(clients)
 
-    def disconnected(self, number: int) -> Connection | None:
+    def disconnected(self, number: int, now_ms: int) -> Connection | None:
         """Forget a connection that has ended. Returns None if it has never sent a request."""
         connection = self.by_number.pop(number, None)
         if connection is not None:
+            if connection.writes_to:
+                is_broken = self.has_client_fault
+                self.closed.append(
+                    client_usage.ended(connection, now_ms, has_client_fault=is_broken)
+                )
             connection.calls.clear()
         return connection
 

@@ -11,7 +11,7 @@ A request that only reads has no effect that an error could prevent. So its hand
 the error is put into the response, which then has everything else that clients need, such as the
 brokers in the response to Metadata.
 
-An incremental fetch (KIP-227) counts as a request for all topics of its session. The errors of
+An incremental fetch (KIP-227) counts as a request for all partitions of its session. The errors of
 fetch sessions strike only such fetches, and as a whole, as in Kafka.
 """
 
@@ -27,13 +27,22 @@ import msgspec
 from kcluster.basics.model import SUPERVISOR
 from kcluster.core.broker import leadership
 from kcluster.core.broker.addresses import endpoints
+from kcluster.core.broker.connection import NAME_CHARACTERS
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.errors import ErrorCode
 from kcluster.wire.apis import API_VERSIONS, SHARE_FETCH
-from kcluster.wire.bus.faults import FaultStruck
+from kcluster.wire.bus.faults import STRUCK_CLIENTS_MAX, FaultStruck
 from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.codec.message import Message, Struct, encode
-from kcluster.wire.error_responses import divide, join, put_error, refusal, topics_of
+from kcluster.wire.error_responses import (
+    divide,
+    has_topics,
+    join_partitions,
+    partitions_in,
+    put_error,
+    refusal,
+    topics_of,
+)
 from kcluster.wire.messages import fetch, produce
 
 if TYPE_CHECKING:
@@ -65,7 +74,7 @@ class Late(Waiter):
     def expire(self, turn: Turn) -> None:
         self.faults.late.pop(self, None)
         self.then(turn)
-        self.faults.report(self.number, turn)
+        self.faults.finished(self.number)
 
 
 class FaultyResponse:
@@ -76,17 +85,17 @@ class FaultyResponse:
         self._number = number
         self._fault = fault
         self.refused: Message | None = None
-        """The response for those topics of the request that the handler did not get."""
+        """The response for those partitions of the request that the handler did not get."""
 
-    def error_for(self, topic: str) -> int:
-        return self._fault.error if self._fault.topic in ("", topic) else 0
+    def error_for(self, topic: str, partition: int) -> int:
+        return self._fault.error if _is_meant(self._fault, topic, partition) else 0
 
     def of(self, call: Call, response: Message, turn: Turn) -> Message | None:
         """The response with the error. None when nothing is sent now."""
         fault = self._fault
         response = copy.deepcopy(response)  # some responses are shared by several requests
         if self.refused is not None:
-            join(response, self.refused)
+            join_partitions(response, self.refused, self._faults.topic_filter(fault))
             self._faults.name_leaders(call, response)
             return response
         if fault.close:
@@ -96,7 +105,7 @@ class FaultyResponse:
             return None
         if fault.error:
             is_selected = self._faults.topic_filter(fault) if fault.topic else None
-            put_error(call.header.api_key, response, fault.error, is_selected)
+            put_error(call.header.api_key, response, fault.error, is_selected, fault.partition)
             self._faults.name_leaders(call, response)
         if fault.delay_ms and fault.after and not _only_reads(call):
             self._faults.wait(
@@ -121,6 +130,8 @@ class RequestFaults(msgspec.Struct, eq=False):
     """How many requests have matched each fault."""
     _struck: dict[int, int] = {}
     """How many of them have failed."""
+    _unreported: dict[int, FaultStruck] = {}
+    """What has met each fault in this turn."""
     late: dict[Late, None] = {}
 
     def set(self, faults: Mapping[int, RequestFault], turn: Turn) -> None:
@@ -131,6 +142,7 @@ class RequestFaults(msgspec.Struct, eq=False):
         for late in [late for late in self.late if late.number not in faults]:
             self._deadlines.remove(late)
             late.expire(turn)
+        self.report(turn)
 
     def begin(self, call: Call, request: Message, frame: memoryview, turn: Turn) -> Message | None:
         """Let a request fail if it is its turn. Returns what its handler gets, or None when no
@@ -144,8 +156,9 @@ class RequestFaults(msgspec.Struct, eq=False):
             if not number:
                 return request
             fault = self._faults[number]
+            self._count(number, call.header.client_id or "")
             if not fault.delay_ms:
-                self.report(number, turn)
+                self.finished(number)
         is_before = _only_reads(call) or not fault.after
         if fault.delay_ms and is_before and not is_late:
             connection.postponed = number
@@ -174,7 +187,7 @@ class RequestFaults(msgspec.Struct, eq=False):
         # A member names a partition to its share session only once (KIP-932). If the rest of that
         # request succeeded, the member would never notice that the session lacks the partition.
         if fault.topic and fault.error and call.header.api_key != SHARE_FETCH:
-            request, rest = divide(request, self.topic_filter(fault))
+            request, rest = divide(request, self.topic_filter(fault), fault.partition)
         has_no_response = False
         if isinstance(request, produce.ProduceRequest):
             has_no_response = not request.acks
@@ -184,7 +197,7 @@ class RequestFaults(msgspec.Struct, eq=False):
         if fault.close or (fault.error and has_no_response):
             # With acks=0, a closed connection tells the client that there was an error.
             call.close(turn)
-            return None
+            return rest
         if fault.no_answer:
             return None
         key, version = call.header.api_key, call.header.api_version
@@ -198,12 +211,25 @@ class RequestFaults(msgspec.Struct, eq=False):
         call.faulty_response.refused = refused
         return rest
 
-    def report(self, number: int, turn: Turn) -> None:
-        """Tell the supervisor that a request has met the fault, if that ends after some requests. A
-        late one counts when its delay is over, because the end of the fault would end the delay."""
+    def _count(self, number: int, client_id: str) -> None:
+        news = self._unreported.setdefault(number, FaultStruck(number))
+        news.requests += 1
+        client_id = client_id[:NAME_CHARACTERS]
+        if client_id not in news.client_ids and len(news.client_ids) < STRUCK_CLIENTS_MAX:
+            news.client_ids.append(client_id)
+
+    def finished(self, number: int) -> None:
+        """Count a request towards the `times` of its fault. A late one counts when its delay is
+        over, because the end of the fault would end the delay."""
         fault = self._faults.get(number)
         if fault is not None and fault.times:
-            turn.send(SUPERVISOR, FaultStruck(number))
+            self._unreported.setdefault(number, FaultStruck(number)).finished += 1
+
+    def report(self, turn: Turn) -> None:
+        """Send the supervisor one message for each fault that requests have met in this turn."""
+        for news in self._unreported.values():
+            turn.send(SUPERVISOR, news)
+        self._unreported.clear()
 
     def name_leaders(self, call: Call, response: Any) -> None:
         """Add the current leaders and their addresses to a response to Produce or Fetch, after the
@@ -259,13 +285,17 @@ class RequestFaults(msgspec.Struct, eq=False):
             if fault.error in _OF_SESSIONS and not request.is_incremental:
                 return False
             session = self._session(call, request)
-            if session and any(each.name == fault.topic for each in session.partitions.values()):
+            cached = session.partitions.values() if session else ()
+            if any(_is_meant(fault, each.name, each.wanted.partition) for each in cached):
                 return True
-        # Without a list of topics, a request asks for all of them.
-        return (
-            not fault.topic
-            or getattr(request, "topics", ()) is None
-            or any(map(self.topic_filter(fault), topics_of(request)))
+        if not fault.topic:
+            return True
+        if getattr(request, "topics", ()) is None:
+            # Without a list of topics, a request asks for all of them.
+            return fault.partition is None or has_topics(type(request), with_partitions=True)
+        return any(
+            fault.partition is None or partitions_in(topic, fault.partition)
+            for topic in filter(self.topic_filter(fault), topics_of(request))
         )
 
     def _session(self, call: Call, request: fetch.FetchRequest) -> FetchSession | None:
@@ -284,6 +314,10 @@ class RequestFaults(msgspec.Struct, eq=False):
             )
 
         return is_selected
+
+
+def _is_meant(fault: RequestFault, topic: str | None, partition: int) -> bool:
+    return fault.topic in ("", topic) and fault.partition in (None, partition)
 
 
 def _only_reads(call: Call) -> bool:

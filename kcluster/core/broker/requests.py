@@ -12,6 +12,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.basics.limits import LIMITS
+from kcluster.core.broker import client_usage
 from kcluster.core.broker.apis import handler_of
 from kcluster.core.broker.connection import NAME_CHARACTERS, OTHER_BROKER
 from kcluster.core.broker.connections import NO_BODY, Call
@@ -98,6 +99,8 @@ def serve(
         broker.connections.close(turn, connection)
         return True
     connection.calls.append(call)
+    if connection.number >= 0 and header.api_key in client_usage.NOTED_APIS:
+        client_usage.note(connection, header.api_key, message, broker.state.image, turn.now_ms)
     whole = message
     if broker.authorization is not None and connection.number >= 0:
         allowed = broker.authorization.begin(call, message, turn)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from kcluster.basics.model import TopicPartition
+from kcluster.core.broker import client_usage
 from kcluster.core.metadata import records
 from kcluster.core.replication.replica import Replica
 from kcluster.core.turn import Received, Turn
@@ -71,18 +72,9 @@ class Status(msgspec.Struct, eq=False):
     ) -> None:
         connections = self._connections.by_number.values()
         over_tcp = [connection for connection in connections if connection.number >= 0]
-        described = [
-            monitoring.ClientConnection(
-                connection.number,
-                connection.origin.client,
-                connection.client_id or "",
-                connection.software,
-                connection.software_version,
-                connection.user,
-            )
-            for connection in over_tcp[-CONNECTIONS_MAX:]
-        ]
-        turn.send(received.source, monitoring.Connections(message.request, described))
+        described = list(map(client_usage.described, over_tcp[-CONNECTIONS_MAX:]))
+        closed = list(self._connections.closed)
+        turn.send(received.source, monitoring.Connections(message.request, described, closed))
 
     def describe_image(
         self, message: monitoring.DescribeImage, received: Received, turn: Turn

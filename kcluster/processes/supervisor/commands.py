@@ -97,6 +97,8 @@ class Commands:
                 return await self._set_fault(command)
             case c.Heal():
                 return await self._heal(command)
+            case c.DescribeFault():
+                return supervisor.faults.describe(command.number)
             case c.AddBroker():
                 return await self._add(command)
             case c.RemoveBroker():

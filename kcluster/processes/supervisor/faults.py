@@ -16,23 +16,36 @@ from typing import Final
 
 import msgspec
 
-from kcluster.errors import UsageError
+from kcluster.errors import NotFound, UsageError
 from kcluster.processes.supervisor.event_texts import Fields
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.waiting import Waiting, now_ms, wall_ms
-from kcluster.wire.bus.faults import ActiveFault, DiskFault, Fault, SetFaults
+from kcluster.wire.bus.control import Done
+from kcluster.wire.bus.faults import (
+    STRUCK_CLIENTS_MAX,
+    ActiveFault,
+    DiskFault,
+    Fault,
+    FaultStruck,
+    SetFaults,
+)
 from kcluster.wire.bus.request_fault import RequestFault
 
 ACTIVE_MAX: Final = 100
+
+ENDED_MAX: Final = 1_000
+"""How many faults can be described after their end: those that have ended last."""
 
 CONFIRM_MS: Final = 2_000
 """How long a change waits for processes to confirm it. One that hangs carries it out later."""
 
 
-class Active(msgspec.Struct, frozen=True):
+class Active(msgspec.Struct):
     fault: Fault
     shown: ActiveFault
     timer: asyncio.TimerHandle | None
+    finished: int = 0
+    """How many requests count towards the `times` of a request fault."""
 
 
 class Faults(msgspec.Struct, eq=False):
@@ -48,8 +61,7 @@ class Faults(msgspec.Struct, eq=False):
     """The number of the newest fault; 0 before the first."""
     _active: dict[int, Active] = {}
     """The active faults, by their numbers."""
-    _struck: dict[int, int] = {}
-    """How many requests have met each of the faults that end after some requests."""
+    _ended: dict[int, Active] = {}
     _revision: int = 0
 
     @property
@@ -76,6 +88,7 @@ class Faults(msgspec.Struct, eq=False):
         shown = ActiveFault(
             number, str(fault.__struct_config__.tag), fault.target, fault.effect, begun_ms,
             None if for_ms is None else begun_ms + for_ms,
+            0 if isinstance(fault, RequestFault) else None,
         )  # fmt: skip
         until = "" if for_ms is None else f", for {for_ms / 1000:g} s"
         is_slow_disk = isinstance(fault, DiskFault) and fault.delay_ms > 0
@@ -92,7 +105,9 @@ class Faults(msgspec.Struct, eq=False):
         FaultEnded, and `how` says why it ends."""
         ended = [self._active.pop(number) for number in numbers if number in self._active]
         for active in ended:
-            self._struck.pop(active.shown.number, None)
+            self._ended[active.shown.number] = active
+            if len(self._ended) > ENDED_MAX:
+                del self._ended[next(iter(self._ended))]
             if active.timer is not None:
                 active.timer.cancel()
             self.record(event, f"{how}: {active.shown.text}", _fields(active.shown))
@@ -103,13 +118,25 @@ class Faults(msgspec.Struct, eq=False):
     def end_all(self, event: str, how: str) -> list[Active]:
         return self.end(list(self._active), event, how)
 
-    def struck(self, number: int) -> None:
-        """A request has met this fault. End it if it was the last one."""
-        active = self._active.get(number)
-        if active is not None and isinstance(active.fault, RequestFault):
-            self._struck[number] = self._struck.get(number, 0) + 1
-            if self._struck[number] >= active.fault.times:
-                self.end([number], "FaultEnded", "ended, because no more requests were to fail")
+    def struck(self, news: FaultStruck) -> None:
+        """Count requests that have met a fault, also after its end. End it after the last one."""
+        known = self._active.get(news.number) or self._ended.get(news.number)
+        if known is None or not isinstance(known.fault, RequestFault):
+            return
+        shown = known.shown
+        ids = list(dict.fromkeys(shown.client_ids + news.client_ids))[:STRUCK_CLIENTS_MAX]
+        struck = (shown.struck or 0) + news.requests
+        known.shown = msgspec.structs.replace(shown, struck=struck, client_ids=ids)
+        known.finished += news.finished
+        if 0 < known.fault.times <= known.finished:
+            self.end([news.number], "FaultEnded", "ended, because no more requests were to fail")
+
+    def describe(self, number: int) -> Done:
+        """Raises NotFound for a fault that has not begun, or that has ended long ago."""
+        known = self._active.get(number) or self._ended.get(number)
+        if known is None:
+            raise NotFound(f"there is no fault {number}", "", "kcluster fault ls")
+        return Done([], faults=[known.shown], is_active=number in self._active)
 
     def send(self) -> None:
         """Send all processes their faults, if these have changed since the last time."""

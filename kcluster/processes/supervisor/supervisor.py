@@ -471,8 +471,8 @@ class Supervisor:
             case FaultsSet(revision) if process and process.incarnation == event.source_epoch:
                 process.faults_set = revision
                 self.waiting.changed(process.id)
-            case FaultStruck(number):
-                self.faults.struck(number)
+            case FaultStruck() as news:
+                self.faults.struck(news)
             case ClockMoved(number, ahead_ms) if process:
                 process.clock_moved, process.ahead_ms = number, ahead_ms
                 self.waiting.changed(process.id)

@@ -1,11 +1,10 @@
-"""The Kafka clients that are connected, and as which user each has authenticated."""
+"""The Kafka clients that are connected, with their users, settings and topics."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
 
-from kcluster.observe.clients import connected_clients
+from kcluster.observe.clients import HEAD, ClientRow, client_rows, connected_clients
 from kcluster.tui.keys import FILTER
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import Host
@@ -16,18 +15,14 @@ from kcluster.wire.bus.monitoring import ClientConnection
 CONNECTIONS, BROKERS = 5, 10
 """The widths of the last two columns. The others are as wide as their texts."""
 
+TOPICS = 20
+"""The topics are shortened to this width before a field is left out."""
 
-class Client(NamedTuple):
-    user: str
-    client_id: str
-    library: str
-    address: str
-
-
-HEAD = Client("USER", "CLIENT ID", "LIBRARY", "ADDRESS")
+DISPENSABLE = ("library", "topics")
+"""The fields that are left out where the line has no room, in this order."""
 
 
-class Clients(ListPage[Client]):
+class Clients(ListPage[ClientRow]):
     """All connections with the same user, client id, library and address are one row."""
 
     name = "Clients"
@@ -38,7 +33,7 @@ class Clients(ListPage[Client]):
 
     def __init__(self, host: Host) -> None:
         super().__init__(host)
-        self._found: dict[Client, list[int]] = {}
+        self._found: dict[ClientRow, list[int]] = {}
         """The broker of each connection."""
         self._widths: list[int] = []
         """The widths of the fields of a client; 0 for a field that is left out."""
@@ -50,39 +45,33 @@ class Clients(ListPage[Client]):
         return connected_clients(*self._connections.processes())
 
     def fetched(self, found: dict[int, list[ClientConnection]]) -> None:
-        if self.view.is_frozen:
-            return
-        self._found = {}
-        for broker, connections in found.items():
-            for each in connections:
-                library = f"{each.software} {each.software_version}".strip()
-                client = Client(each.user, each.client_id, library, each.address)
-                self._found.setdefault(client, []).append(broker)
+        if not self.view.is_frozen:
+            self._found = client_rows(found)
 
     def end_fetch(self) -> None:
         self._connections.close()
 
     # --- rows -----------------------------------------------------------------------------
 
-    def rows(self) -> Sequence[Client]:
+    def rows(self) -> Sequence[ClientRow]:
         return sorted(self._found)
 
-    def key_of(self, row: Client) -> Client:
-        return row
+    def key_of(self, row: ClientRow) -> ClientRow:
+        return row._replace(settings="", topics="")
 
-    def text_of(self, row: Client) -> str:
+    def text_of(self, row: ClientRow) -> str:
         return " ".join(row)
 
     def head(self, width: int) -> Line:
         self._widths = _widths([HEAD, *self._found], width - CONNECTIONS - BROKERS)
         return self._row(HEAD, "CONN", "BROKERS", "dim")
 
-    def line(self, row: Client, width: int) -> Line:
+    def line(self, row: ClientRow, width: int) -> Line:
         brokers = self._found.get(row, [])
         shown = ",".join(map(str, sorted(set(brokers))))
         return self._row(row, str(len(brokers)), shown)
 
-    def _row(self, client: Client, count: str, brokers: str, style: str = "") -> Line:
+    def _row(self, client: ClientRow, count: str, brokers: str, style: str = "") -> Line:
         row = Row()
         for text, wide in zip(client, self._widths, strict=True):
             if wide:
@@ -90,13 +79,17 @@ class Clients(ListPage[Client]):
         return row.add(right(count, CONNECTIONS)).add(f"  {brokers}").line(base=style)
 
 
-def _widths(clients: Sequence[Client], room: int) -> list[int]:
-    """The width of each field with the two blanks after it. Where they do not fit, the library is
-    left out, and then the widest columns are shortened."""
-    columns = zip(*clients, strict=True)
+def _widths(clients: Sequence[ClientRow], room: int) -> list[int]:
+    """The width of each field with the two blanks after it. Where they do not fit, the DISPENSABLE
+    ones are left out, and then the widest are shortened. The first of `clients` is the head."""
+    columns = list(zip(*clients, strict=True))
     widths = [min(room, 2 + max(width_of(clean(text)) for text in each)) for each in columns]
-    if sum(widths) > room:
-        widths[Client._fields.index("library")] = 0
+    if len(clients) > 1 and not any(each.settings or each.topics for each in clients[1:]):
+        widths[-2:] = 0, 0
+    widths[-1] = min(widths[-1], max(TOPICS, room - sum(widths[:-1])))
+    for field in DISPENSABLE:
+        if sum(widths) > room:
+            widths[ClientRow._fields.index(field)] = 0
     while sum(widths) > room:
         widths[widths.index(max(widths))] -= 1
     return widths

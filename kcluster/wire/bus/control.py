@@ -205,6 +205,12 @@ class Heal(msgspec.Struct, frozen=True, tag=True):
     timeout_ms: int = 30_000
 
 
+class DescribeFault(msgspec.Struct, frozen=True, tag=True):
+    """Requests a fault, which may have ended, as `Done`."""
+
+    number: int
+
+
 class AddBroker(msgspec.Struct, frozen=True, tag=True):
     timeout_ms: int = 30_000
     rack: str | None = None
@@ -277,6 +283,7 @@ Command = (
     | Resume
     | SetFault
     | Heal
+    | DescribeFault
     | AddBroker
     | RemoveBroker
     | SaveSnapshot
@@ -388,6 +395,8 @@ class Done(msgspec.Struct, frozen=True, tag=True):
     moments: list[Moment] = []
     faults: list[ActiveFault] = []
     """The faults that the command has begun or ended."""
+    is_active: bool = False
+    """After `DescribeFault`, whether the fault is still active."""
 
 
 class ClockAdvanced(msgspec.Struct, frozen=True, tag=True):

@@ -269,10 +269,18 @@ class FaultsSet(msgspec.Struct, frozen=True, tag=True):
     revision: int
 
 
-class FaultStruck(msgspec.Struct, frozen=True, tag=True):
-    """Broker to supervisor: one more request has met a fault that ends after some requests."""
+STRUCK_CLIENTS_MAX: Final = 20
+"""How many client ids are kept of the requests that have met a fault: the first ones."""
+
+
+class FaultStruck(msgspec.Struct, tag=True):
+    """Broker to supervisor: what has met a request fault in one turn."""
 
     number: int
+    requests: int = 0
+    client_ids: list[str] = []
+    finished: int = 0
+    """How many more requests count towards the `times` of the fault: their delay is over."""
 
 
 class ActiveFault(msgspec.Struct, frozen=True):
@@ -288,6 +296,10 @@ class ActiveFault(msgspec.Struct, frozen=True):
     """Wall clock."""
     ends_ms: int | None = None
     """Wall clock. None when it stays until it is healed."""
+    struck: int | None = None
+    """How many requests have met it. None unless its kind is request."""
+    client_ids: list[str] = []
+    """The client ids of these requests, at most STRUCK_CLIENTS_MAX."""
 
     @property
     def text(self) -> str:

@@ -168,6 +168,22 @@ class ClientConnection(msgspec.Struct, frozen=True):
     software_version: str = ""
     user: str = ""
     """Who the client is: the name behind `User:` in an ACL."""
+    acks: int | None = None
+    """That of its last Produce request: 0, 1, or -1 for all. None before the first one."""
+    is_idempotent: bool = False
+    """Whether the first record batch that it has sent has a producer id."""
+    is_transactional: bool = False
+    isolation_level: str = ""
+    """read_uncommitted or read_committed. Empty before its first Fetch request."""
+    writes_to: list[str] = []
+    """The existing topics that its Produce requests have named, sorted; at most 50."""
+    reads_from: list[str] = []
+    """The same for Fetch and ShareFetch requests."""
+    first_write_ms: int = 0
+    """When its first Produce request arrived, by the monotonic clock; 0 before that."""
+    is_single_use: bool = False
+    """Whether the client has closed it soon after its only record, as far as no fault is the
+    reason. That is only true of the connections in `Connections.closed`."""
 
 
 class Connections(msgspec.Struct, frozen=True, tag=True):
@@ -176,6 +192,8 @@ class Connections(msgspec.Struct, frozen=True, tag=True):
 
     request: int
     connections: list[ClientConnection]
+    closed: list[ClientConnection] = []
+    """The last connections that have ended after a Produce request."""
 
 
 class DescribeShares(msgspec.Struct, frozen=True, tag=True):

@@ -45,6 +45,8 @@ class RequestFault(
     """The key of an API. None for all but ApiVersions, which clients send first."""
     topic: str = ""
     """Only for this topic. Empty for all requests, also those without topics."""
+    partition: int | None = None
+    """Only for this partition of the topic."""
     client_id: str | None = None
     """Only for clients with this id."""
     error: int = 0
@@ -68,7 +70,9 @@ class RequestFault(
         from kcluster.wire.apis import APIS  # noqa: PLC0415 - rarely needed
 
         found = ["all APIs" if self.api is None else APIS[self.api].name]
-        if self.topic:
+        if self.partition is not None:
+            found.append(f"of partition {self.topic}-{self.partition}")
+        elif self.topic:
             found.append(f"of topic {self.topic}")
         if self.client_id is not None:
             found.append(f"from client {self.client_id}")
@@ -122,5 +126,12 @@ class RequestFault(
             problem = "requests are counted from 1 on"
         elif self.topic and self.api is not None and not has_topics(APIS[self.api].request):
             problem = f"{APIS[self.api].name} requests name no topics"
+        elif self.partition is not None:
+            if not self.topic or self.partition < 0:
+                problem = "a partition needs a topic, and a number from 0 on"
+            elif self.api is not None and not has_topics(
+                APIS[self.api].request, with_partitions=True
+            ):
+                problem = f"{APIS[self.api].name} requests name no partitions"
         if problem:
             raise InvalidInput("requests cannot have this fault", problem, EXAMPLE)

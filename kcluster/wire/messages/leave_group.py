@@ -10,11 +10,14 @@ Sources: KIP-345, KIP-800.
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Final
 
 from kcluster.wire.apis import ApiMessage
 from kcluster.wire.codec.plan import Struct
 from kcluster.wire.codec.types import Int16, Int32, String, versions
+
+BY_AN_ADMIN: Final = "member was removed by an admin"
+"""The default reason of Java's `removeMembersFromConsumerGroup` (KIP-800)."""
 
 
 class MemberIdentity(Struct):

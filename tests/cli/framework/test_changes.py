@@ -125,7 +125,7 @@ def test_every_command_is_refused_unless_it_is_known_to_only_read(run: Run) -> N
         passed.add(name)
     without_cluster = {
         "run", "ls", "version", "dump-segment", "chaos ls", "chaos show", "sim", "config show",
-        "config path", "completion",
+        "config path", "completion", "test-app",
     }  # fmt: skip
     assert passed == changes.READS | without_cluster | {"copy"}
 

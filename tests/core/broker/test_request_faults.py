@@ -5,13 +5,15 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
-from kcluster.errors import ErrorCode
+from kcluster.errors import ErrorCode, InvalidInput
 from kcluster.wire.bus.faults import FaultStruck
 from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.messages.create_topics import CreatableTopic, CreateTopicsRequest
+from kcluster.wire.messages.fetch import FetchRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
-from kcluster.wire.messages.produce import TopicProduceData
+from kcluster.wire.messages.produce import PartitionProduceData, TopicProduceData
 from tests.support.core.broker.request_faults import set_faults
 from tests.support.core.broker.stage import Member, Stage, batch, fetch, produce
 
@@ -65,7 +67,7 @@ def test_only_the_meant_requests_are_counted_and_fail() -> None:
         leader.asks(produce(b"value"), 9, correlation=2 * number + 1)
         errors.append(error(leader.answers()[-1]))
     assert errors == [0, REFUSED, REFUSED, 0, 0]
-    assert leader.heard(FaultStruck) == [FaultStruck(1)] * 2
+    assert leader.heard(FaultStruck) == [FaultStruck(1, 1, ["test"], 1)] * 2
 
 
 def test_requests_of_other_clients_and_topics_are_served() -> None:
@@ -92,6 +94,49 @@ def test_of_several_topics_only_the_meant_one_fails(after: bool) -> None:
     assert leader.records() == [b"value"]
 
 
+@pytest.mark.parametrize("after", [False, True])
+def test_of_several_partitions_only_the_meant_one_fails(after: bool) -> None:
+    leader = broken(api=PRODUCE, error=REFUSED, topic="orders", partition=1, after=after)
+    request = produce(b"value")
+    leader.asks(request, 9)
+    assert error(leader.answer()) == 0 and not leader.heard(FaultStruck)
+    request.topic_data[0].partition_data.append(PartitionProduceData(1, memoryview(batch(b"no"))))
+    leader.asks(request, 9)
+    [topic] = leader.answer().responses
+    assert {part.index: part.error_code for part in topic.partition_responses} == {0: 0, 1: REFUSED}
+    assert leader.records() == [b"value", b"value"]
+
+
+def test_without_acks_the_other_partitions_are_written_before_the_connection_is_closed() -> None:
+    leader = broken(api=PRODUCE, error=REFUSED, topic="orders", partition=1)
+    request = produce(b"value", acks=0)
+    request.topic_data[0].partition_data.append(PartitionProduceData(1, memoryview(batch(b"no"))))
+    leader.asks(request, 9)
+    assert leader.records() == [b"value"] and leader.closed == [1]
+
+
+@pytest.mark.parametrize(("partition", "code"), [(0, REFUSED), (1, 0)])
+def test_a_fetch_session_meets_the_faults_of_its_partitions(partition: int, code: int) -> None:
+    leader = broken(api=PRODUCE, error=REFUSED)
+    leader.asks(replace(fetch(0, max_wait_ms=0), session_epoch=0), 12)
+    request = FetchRequest(session_id=leader.answer().session_id, session_epoch=1)
+    set_faults(leader, RequestFault(error=REFUSED, topic="orders", partition=partition))
+    leader.asks(request, 12)
+    codes = [part.error_code for topic in leader.answer().responses for part in topic.partitions]
+    assert codes == ([code] if code else [])
+    leader.asks(MetadataRequest(topics=None), 9)
+    assert len(leader.heard(FaultStruck)) == bool(code), "Metadata names no partition"
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [{"partition": 0}, {"topic": "a", "partition": -1}, {"topic": "a", "partition": 0, "api": 3}],
+)
+def test_a_partition_that_no_request_can_name_is_refused(fault: dict[str, Any]) -> None:
+    with pytest.raises(InvalidInput):
+        RequestFault(error=REFUSED, **fault).check()
+
+
 def test_metadata_with_an_error_still_names_the_brokers() -> None:
     leader = broken(error=ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, topic="orders")
     leader.asks(MetadataRequest(topics=[MetadataRequestTopic(name="orders")]), 9)
@@ -108,9 +153,10 @@ def test_a_late_request_takes_effect_late_and_holds_up_those_behind_it() -> None
     assert leader.records() == [b"third"]
     leader.stage.wait(199)
     assert leader.records() == [b"third"]
-    assert leader.heard(FaultStruck) == [], "the supervisor would end the fault, and so the delay"
+    # The supervisor would end the fault, and so the delay, if the request were finished.
+    assert leader.heard(FaultStruck) == [FaultStruck(1, 1, ["test"], finished=0)]
     leader.stage.wait(1)
-    assert leader.heard(FaultStruck) == [FaultStruck(1)]
+    assert leader.heard(FaultStruck)[-1:] == [FaultStruck(1, finished=1)]
     assert leader.records() == [b"third", b"first", b"second"]
     assert [error(response) for response in leader.answers()] == [0, 0, 0]
 
@@ -177,7 +223,7 @@ def test_a_request_for_the_controller_is_not_forwarded() -> None:
     leader.told.clear()
     leader.asks(CreateTopicsRequest(topics=[CreatableTopic(name="new")]), 7)
     assert leader.answer().topics[0].error_code == ErrorCode.POLICY_VIOLATION
-    assert leader.told == []
+    assert leader.told == [FaultStruck(1, 1, ["test"])]
 
 
 def test_a_new_producer_keeps_its_order_when_its_first_batch_fails() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from kcluster.tui.app import Top
 from kcluster.tui.pages.clients import Clients
@@ -46,3 +47,14 @@ def test_a_long_client_id_is_cut_only_where_the_line_has_no_room(width: int) -> 
     row = plain(page.draw(width, 10)[2])
     assert (id if width == 160 else id[:35]) in row
     assert row.split()[-4:-1] == ["127.0.0.1", "1", "1"]
+
+
+@pytest.mark.parametrize("width", [80, 160])
+def test_the_row_of_a_client_has_the_settings_of_all_its_connections(width: int) -> None:
+    writer = replace(ALICE, acks=1, writes_to=["out"])
+    reader = replace(ALICE, isolation_level="read_committed", reads_from=["in"])
+    page = Clients(Top(examples.view_after_a_kill()))
+    page.fetched({1: [ALICE, writer], 2: [reader]})
+    row = plain(page.draw(width, 10)[2])
+    assert "acks=1 not-idempotent read_co" in row and row.split()[-3:-1] == ["3", "1,2"]
+    assert ("reads in writes out" in row) == (width == 160)

@@ -324,8 +324,8 @@ class Reading:
         """Raise the errors that only a partition of a session gets here. That of a fault is among
         them, because the session has to know which partitions have failed."""
         faulty = self._fetch.call.faulty_response
-        if faulty is not None and faulty.error_for(name):
-            raise ApiError(ErrorCode(faulty.error_for(name)))
+        if faulty is not None and faulty.error_for(name, partition):
+            raise ApiError(ErrorCode(faulty.error_for(name, partition)))
         replica = self._broker.state.replicas.get(TopicPartition(name, partition))
         if replica is not None and topic_id not in (ZERO_TOPIC_ID, replica.topic_id):
             raise ApiError(ErrorCode.INCONSISTENT_TOPIC_ID)

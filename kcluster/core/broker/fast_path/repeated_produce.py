@@ -115,6 +115,7 @@ def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn
     [correlation_id] = SIZE.unpack_from(frame, KIND.stop)
     call = FastProduce(broker, connection, template, correlation_id, appended)
     connection.calls.append(call)
+    connection.has_one_record = False
     required = appended.last_offset + 1
     if not appended.is_duplicate:
         broker.pending_work.staged(replica, appended.base_offset, required, records)

@@ -17,6 +17,7 @@ from typing import Final, NamedTuple, Protocol
 from kcluster.basics.model import TopicPartition, member_name
 from kcluster.core import traces
 from kcluster.core.turn import Turn
+from kcluster.wire.messages.leave_group import BY_AN_ADMIN
 
 CHANGES_MAX: Final = 20
 """How many changes of each kind have a trace in one rebalance. The others are counted."""
@@ -51,10 +52,21 @@ def name_of(member: Named) -> str:
     return traces.clipped(member_name(member.id, member.client_id, member.instance_id))
 
 
-def is_poll_timeout(reason: str) -> bool:
-    """Whether a classic member leaves because of `max.poll.interval.ms`, which it has sent as its
-    rebalance timeout (KIP-62). Java's consumer says "consumer poll timeout has expired."."""
-    return "poll" in reason
+def leaving(reason: str) -> tuple[str, str]:
+    """The `MemberChange` that the reason of a request to leave stands for, and the detail for its
+    trace. After `max.poll.interval.ms`, which a classic member has sent as its rebalance timeout
+    (KIP-62), Java's consumer says "consumer poll timeout has expired."."""
+    change = traces.MemberChange
+    if reason.startswith(BY_AN_ADMIN):
+        return change.EVICTED, reason.partition(": ")[2]
+    return change.POLLED_TOO_LATE if "poll" in reason else change.LEFT, reason
+
+
+def leaving_cause(reason: str) -> str:
+    """The cause of the rebalance after a request to leave. The reason follows a colon."""
+    if reason.startswith(BY_AN_ADMIN):
+        return f"it was evicted: {reason}"
+    return f"it left: {reason}" if reason else "it left"
 
 
 class Handovers:

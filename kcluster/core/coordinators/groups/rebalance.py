@@ -27,6 +27,7 @@ from kcluster.core.coordinators.groups.group import (
     is_repeated_too_often,
     join_error,
 )
+from kcluster.core.coordinators.groups.handovers import leaving_cause
 from kcluster.core.purgatory import Waiter
 from kcluster.core.traces import MemberChange
 from kcluster.core.turn import Turn
@@ -418,7 +419,7 @@ def leave(
         member_id = group.static.get(instance_id, "")
     member = group.find(member_id, instance_id)
     tracing.removed(member, MemberChange.LEFT, turn, reason)
-    remove(shard, group, member, turn, f"it left: {reason}" if reason else "it left")
+    remove(shard, group, member, turn, leaving_cause(reason))
 
 
 def remove(shard: GroupTable, group: Group, member: ClassicMember, turn: Turn, cause: str) -> None:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.groups.group import ClassicMember, Group, Protocols
-from kcluster.core.coordinators.groups.handovers import handovers_of, is_poll_timeout
+from kcluster.core.coordinators.groups.handovers import handovers_of, leaving
 from kcluster.core.traces import MemberChange
 from kcluster.core.turn import Turn
 from kcluster.errors import RemoteProtocolError
@@ -71,8 +71,10 @@ def removed(
     """`waited_ms` is the timeout that the member has missed, unless that is its session's."""
     if kind == MemberChange.SESSION_EXPIRED:
         waited_ms = turn.now_ms - member.heard_ms
-    elif kind == MemberChange.LEFT and is_poll_timeout(reason):
-        kind, waited_ms = MemberChange.POLLED_TOO_LATE, member.rebalance_timeout_ms
+    elif kind == MemberChange.LEFT:
+        kind, reason = leaving(reason)
+        if kind == MemberChange.POLLED_TOO_LATE:
+            waited_ms = member.rebalance_timeout_ms
     handovers_of(member.group).change(turn, member, kind, reason, waited_ms)
     until_ms = turn.now_ms if waited_ms < 0 else min(member.heard_ms, turn.now_ms - waited_ms)
     _stop(member, until_ms)

@@ -27,6 +27,7 @@ from kcluster.core.coordinators.groups.consumer.member import (
 )
 from kcluster.core.coordinators.groups.consumer.patterns import Sees
 from kcluster.core.coordinators.groups.group import Terms, join_error
+from kcluster.core.coordinators.groups.handovers import leaving_cause
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.wire.consumer_protocol import (
     PROTOCOL_TYPE,
@@ -245,8 +246,7 @@ def leave(
         respond(later, error, outcomes)
 
     if leaving:
-        reason = identities[0].reason
-        cause = f"it left: {reason}" if reason else "it left"
+        cause = leaving_cause(identities[0].reason or "")
         transitions.fence(shard, group, leaving.values(), turn, cause, done)
     else:
         done(turn, ErrorCode.NONE)

@@ -16,7 +16,7 @@ from kcluster.core.coordinators.groups.consumer.group import (
     ConsumerGroupState,
 )
 from kcluster.core.coordinators.groups.consumer.member import JOINS, ConsumerMember, Part
-from kcluster.core.coordinators.groups.handovers import handovers_of, is_poll_timeout
+from kcluster.core.coordinators.groups.handovers import handovers_of, leaving
 from kcluster.core.traces import MemberChange
 
 if TYPE_CHECKING:
@@ -76,12 +76,12 @@ def removed(
     cause: str,
     turn: Turn,
 ) -> None:
-    reason = cause.partition(": ")[2]
-    left = MemberChange.POLLED_TOO_LATE if is_poll_timeout(reason) else MemberChange.LEFT
+    left, reason = leaving(cause.partition(": ")[2])
     kind = MISSED.get(cause, left)
     for member in members:
         heard_ms = group.heard_ms.pop(member.id, turn.now_ms)
-        waited_ms = -1 if kind == MemberChange.LEFT else member.rebalance_timeout_ms
+        is_asked_for = kind in (MemberChange.LEFT, MemberChange.EVICTED)
+        waited_ms = -1 if is_asked_for else member.rebalance_timeout_ms
         if kind == MemberChange.SESSION_EXPIRED:
             waited_ms = turn.now_ms - heard_ms
         handovers_of(group).change(turn, member, kind, reason, waited_ms)

@@ -26,6 +26,7 @@ from kcluster.core.purgatory import Later
 from kcluster.core.traces import MemberChange
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.consumer_group_heartbeat import Assignment, TopicPartitions
+from kcluster.wire.messages.leave_group import BY_AN_ADMIN
 from kcluster.wire.messages.share_group_heartbeat import (
     ShareGroupHeartbeatRequest,
     ShareGroupHeartbeatResponse,
@@ -69,7 +70,10 @@ def heartbeat(
     _check_member(table, group, member_id, epoch)
     response = ShareGroupHeartbeatResponse(member_id=member_id, member_epoch=LEAVES)
     if epoch == LEAVES:
-        _remove(table, group, member_id, MemberChange.LEFT, turn)
+        # `Admin.remove_members` sends its reason in place of a rack.
+        is_evicted = (request.rack_id or "").startswith(BY_AN_ADMIN)
+        change = MemberChange.EVICTED if is_evicted else MemberChange.LEFT
+        _remove(table, group, member_id, change, turn)
     else:
         _stay(table, group, request, client_id, client_host, turn)
         settings = table.broker.settings_of(group.id)

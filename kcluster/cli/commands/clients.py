@@ -1,0 +1,39 @@
+"""`kcluster clients`: list the Kafka clients that are connected to a cluster."""
+
+from __future__ import annotations
+
+import msgspec
+import typer
+
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+
+app = typer.Typer()
+
+
+@app.command()
+def clients(
+    cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE
+) -> None:
+    """List connected clients, with their settings and topics.
+
+    The settings are those that brokers see: acks, idempotence, transactions and the isolation
+    level. kcluster's own commands are not listed. JSON has one object for each connection.
+
+    \b
+    kcluster clients
+    kcluster clients -o json
+    """
+    from kcluster.observe.clients import HEAD, client_rows, connected_clients
+    from kcluster.supervisor_client.control import BusClient
+    from kcluster.supervisor_client.find import connect
+
+    with connect(cluster) as control, BusClient() as servers:
+        found = connected_clients(control, servers)
+    if output_format is Format.JSON:
+        every = [{"broker": id, **msgspec.structs.asdict(it)} for id in found for it in found[id]]
+        output.json({"schema": 1, "connections": every})
+    elif rows := sorted(client_rows(found)):
+        output.table(HEAD, [[cell or None for cell in row] for row in rows])
+    else:
+        output.note("no client is connected; kcluster's own commands do not count")

@@ -1,0 +1,64 @@
+"""The operation of Admin that removes members from a group. It is a generator."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from kcluster.client_core import results as r
+from kcluster.client_core.admin import Operation
+from kcluster.client_core.coordinator_operations import GROUPS, at_coordinator
+from kcluster.client_core.group_operations import describe_group
+from kcluster.client_core.operations import refuse
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.wire.messages.leave_group import BY_AN_ADMIN, LeaveGroupRequest, MemberIdentity
+from kcluster.wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
+
+REASON_CHARACTERS = 255
+"""Java's clients shorten a reason to this length (KIP-800)."""
+
+
+def remove_members(
+    group: str, members: Iterable[str] | None = None, reason: str = ""
+) -> Operation[list[str]]:
+    """Remove members from a group without waiting for their sessions to end, and return their
+    member ids. A member that still runs joins again.
+
+    `members` has member ids or instance ids; None stands for all members. Raises ApiError with
+    UNKNOWN_MEMBER_ID, and removes no member, when the group lacks one of them."""
+    described = yield from describe_group(group)
+    if not described.are_members_known:
+        raise ApiError(ErrorCode.UNSUPPORTED_VERSION, f"the members of group {group} are not known")
+    chosen = {each.member: each for each in _named(described, members)}
+    why = (f"{BY_AN_ADMIN}: {reason}" if reason else BY_AN_ADMIN)[:REASON_CHARACTERS]
+    codes: dict[str, int] = {}
+    if described.type == r.SHARE:
+        for id in chosen:
+            # Share groups have no request for this, so the heartbeat with which the member would
+            # leave is sent (KIP-932). Kafka ignores its rack, and kcluster takes it as the reason.
+            beat = ShareGroupHeartbeatRequest(
+                group_id=group, member_id=id, member_epoch=-1, rack_id=why
+            )
+            response, _ = yield from at_coordinator(GROUPS, group, beat, lambda it: it.error_code)
+            codes[id] = response.error_code
+    elif chosen:
+        leaving = [MemberIdentity(id, each.instance_id, why) for id, each in chosen.items()]
+        request = LeaveGroupRequest(group_id=group, members=leaving)
+        response, _ = yield from at_coordinator(GROUPS, group, request, lambda it: it.error_code)
+        codes = dict.fromkeys(chosen, response.error_code)
+        codes |= {each.member_id: each.error_code for each in response.members}
+    if any(codes.values()):
+        # A member may have left meanwhile, or the request may have been repeated.
+        for each in (yield from describe_group(group)).members:
+            refuse(codes.get(each.member, 0), None, f"member {each.member} of group {group}")
+    return list(chosen)
+
+
+def _named(group: r.Group, names: Iterable[str] | None) -> list[r.GroupMember]:
+    if names is None:
+        return group.members
+    known = {name: each for each in group.members for name in (each.instance_id, each.member)}
+    try:
+        return [known[name] for name in names]
+    except KeyError as error:
+        text = f"group {group.group} has no member {error.args[0]}"
+        raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, text) from None

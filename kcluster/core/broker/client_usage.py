@@ -1,0 +1,82 @@
+"""Notes how the client of a TCP connection produces and fetches, for `ClientConnection`.
+
+The general path calls this before request faults act. The fast path only repeats requests that the
+general path has seen, so it only clears `has_one_record`.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from kcluster.basics.model import READ_COMMITTED
+from kcluster.wire.apis import FETCH, PRODUCE, SHARE_FETCH
+from kcluster.wire.bus.monitoring import ClientConnection
+from kcluster.wire.records.batch_header import Field
+from kcluster.wire.records.batches import HEADER, HEADER_BYTES
+
+if TYPE_CHECKING:
+    from typing import Any
+
+    from kcluster.core.broker.connection import Connection
+    from kcluster.core.metadata.image import ClusterImage
+    from kcluster.wire.messages.produce import ProduceRequest
+
+NOTED_APIS: Final = frozenset({PRODUCE, FETCH, SHARE_FETCH})
+
+TOPICS_MAX: Final = 50
+"""How many topics are noted that a connection writes to, and how many that it reads from."""
+
+SINGLE_USE_MS: Final = 10_000
+"""A connection that ends later than this after its only record may have been closed as idle."""
+
+
+def note(
+    connection: Connection, api_key: int, request: Any, image: ClusterImage, now_ms: int
+) -> None:
+    """Take note of a request of one of the NOTED_APIS."""
+    if api_key == PRODUCE:
+        connection.has_one_record = False
+        if connection.acks is None:
+            connection.first_write_ms = now_ms
+            _note_first_batch(connection, request)
+        connection.acks = request.acks
+        connection.is_transactional = request.transactional_id is not None
+        known, topics, field = connection.writes_to, request.topic_data, "name"
+    else:
+        if api_key == FETCH:
+            is_committed = request.isolation_level == READ_COMMITTED
+            connection.isolation_level = "read_committed" if is_committed else "read_uncommitted"
+        known, topics, field = connection.reads_from, request.topics, "topic"
+    for topic in topics:
+        name = getattr(topic, field, "") or image.topic_names.get(topic.topic_id, "")
+        if name not in known and name in image.topics and len(known) < TOPICS_MAX:
+            known[name] = None
+
+
+def _note_first_batch(connection: Connection, request: ProduceRequest) -> None:
+    batches = [data.records for topic in request.topic_data for data in topic.partition_data]
+    if batches and batches[0] is not None and len(batches[0]) >= HEADER_BYTES:
+        header = HEADER.unpack_from(batches[0])
+        connection.is_idempotent = header[Field.PRODUCER_ID] >= 0
+        is_first = header[Field.BASE_SEQUENCE] <= 0 or not connection.is_idempotent
+        connection.has_one_record = is_first and len(batches) == header[Field.RECORD_COUNT] == 1
+
+
+def ended(connection: Connection, now_ms: int, *, has_client_fault: bool) -> ClientConnection:
+    """Describe a connection that has just ended. A client that still waits for a response, or that
+    meets a fault, closes a connection in order to try again on another one."""
+    is_retry = has_client_fault or bool(connection.calls or connection.held)
+    is_soon = now_ms - connection.first_write_ms < SINGLE_USE_MS
+    return described(
+        connection, is_single_use=connection.has_one_record and is_soon and not is_retry
+    )
+
+
+def described(connection: Connection, *, is_single_use: bool = False) -> ClientConnection:
+    return ClientConnection(
+        connection.number, connection.origin.client, connection.client_id or "",
+        connection.software, connection.software_version, connection.user, connection.acks,
+        connection.is_idempotent, connection.is_transactional, connection.isolation_level,
+        sorted(connection.writes_to), sorted(connection.reads_from), connection.first_write_ms,
+        is_single_use,
+    )  # fmt: skip

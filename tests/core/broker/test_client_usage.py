@@ -1,0 +1,81 @@
+"""A broker knows how each client produces and fetches, also after its connection has ended."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from kcluster.basics.model import SUPERVISOR
+from kcluster.core.broker import client_usage
+from kcluster.core.broker.connections import CLOSED_MAX
+from kcluster.errors import ErrorCode
+from kcluster.wire.bus.faults import ClientFault, SetFaults
+from kcluster.wire.bus.monitoring import ClientConnection
+from kcluster.wire.bus.request_fault import RequestFault
+from tests.support.core.broker.request_faults import set_faults
+from tests.support.core.broker.stage import Member, Stage, batch, fetch, produce
+
+
+@pytest.fixture
+def leader() -> Member:
+    stage = Stage()
+    stage.create([1])
+    return stage[1]
+
+
+def described(leader: Member) -> ClientConnection:
+    return client_usage.described(leader.core.connections.by_number[1])
+
+
+def test_settings_and_topics_are_noted_also_of_requests_that_fail(leader: Member) -> None:
+    set_faults(leader, RequestFault(error=ErrorCode.NOT_LEADER_OR_FOLLOWER))
+    leader.asks(replace(fetch(0), isolation_level=1), 12)
+    seen = described(leader)
+    assert (seen.acks, seen.isolation_level, seen.reads_from) == (
+        None,
+        "read_committed",
+        ["orders"],
+    )
+    leader.asks(produce(data=batch(b"a", producer_id=7, producer_epoch=0, base_sequence=0)), 9)
+    seen = described(leader)
+    assert (seen.acks, seen.is_idempotent, seen.writes_to) == (-1, True, ["orders"])
+
+
+def test_topics_that_do_not_exist_and_those_beyond_the_bound_are_not_noted(leader: Member) -> None:
+    request = produce(b"a", acks=1)
+    request.topic_data[0].name = "unknown"
+    leader.asks(request, 9)
+    assert (described(leader).acks, described(leader).writes_to) == (1, [])
+    known = leader.core.connections.by_number[1].writes_to
+    known |= dict.fromkeys(map(str, range(client_usage.TOPICS_MAX)))
+    leader.asks(produce(b"a"), 9)
+    assert "orders" not in described(leader).writes_to
+
+
+@pytest.mark.parametrize(
+    "story", ["one", "two requests", "two records", "idle", "no response", "fault", "reconnected"]
+)
+def test_only_a_client_that_closes_after_one_record_is_single_use(
+    leader: Member, story: str
+) -> None:
+    data = batch(b"a", b"b") if story == "two records" else batch(b"a")
+    if story == "no response":
+        set_faults(leader, RequestFault(no_answer=True))
+    elif story == "fault":
+        leader.hears(SUPERVISOR, SetFaults(1, {1: ClientFault([], "", close=True)}))
+    elif story == "reconnected":
+        data = batch(b"a", producer_id=7, producer_epoch=0, base_sequence=5)
+    for _ in range(2 if story == "two requests" else 1):  # the second takes the fast path
+        leader.asks(produce(data=data), 9)
+    if story == "idle":
+        leader.stage.wait(client_usage.SINGLE_USE_MS)
+    leader.hangs_up()
+    [closed] = leader.core.connections.closed
+    assert closed.is_single_use == (story == "one")
+
+
+def test_only_the_last_closed_connections_are_remembered(leader: Member) -> None:
+    for number in range(1, CLOSED_MAX + 2):
+        leader.asks(produce(b"a"), 9, connection=number)
+        leader.hangs_up(number)
+    assert [each.number for each in leader.core.connections.closed] == [*range(2, CLOSED_MAX + 2)]
