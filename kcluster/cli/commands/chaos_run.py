@@ -45,7 +45,9 @@ def run(
 
     Meanwhile, a load writes and reads checked records in a topic of its own, as kcluster load does.
     So does your program, if you name one: it finds the cluster in KAFKA_BOOTSTRAP_SERVERS. The run
-    ends when the program does. The verdict says first how many faults struck until then.
+    ends when the program does. The verdict says first how many faults struck until then. Its counts
+    are those of the load: kcluster test-app judges the records of a program. Here, the program only
+    gets warnings, such as for acks=1, which do not change the exit code.
 
     The exit code is 11 if a promise was broken or an acknowledged record is missing, also where
     --acks 1 allows that. Otherwise it is that of the program, or 10 if that is 0 and not everything

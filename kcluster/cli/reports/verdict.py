@@ -151,10 +151,14 @@ def print_report(report: Report) -> None:
         f"lost {report.lost:,}  duplicated {report.duplicated:,}  reordered {report.reordered:,}"
         f"  diverged {report.diverged:,}"
     )
+    if scope := wording.scope(report):
+        output.data(scope)
     for name, anomaly in wording.in_order(report):
         output.data(wording.heading(name, anomaly, report))
         for line in wording.details(name, anomaly, report):
             output.data(f"    {line}")
+    for hazard in report.program_warnings:
+        output.data(f"warning: {hazard.text}")
     # The last note of a run with a program says how that ended, which --quiet must not hide.
     has_program = report.has_program or report.program_exit_code is not None
     for number, note in enumerate(report.notes, 1):

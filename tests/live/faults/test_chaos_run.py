@@ -48,6 +48,7 @@ def test_a_program_runs_while_a_scenario_breaks_its_cluster(
     [note] = [note for note in report["notes"] if "theirs" in note]
     assert "all replicas are equal" in note
     assert report["program_exit_code"] == 3
+    assert report["program_warnings"] == [] and "kcluster test-app" in report["scope"]
 
 
 @pytest.mark.long

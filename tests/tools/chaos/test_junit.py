@@ -3,8 +3,10 @@ from __future__ import annotations
 import xml.etree.ElementTree as ET
 
 import pytest
+from msgspec.structs import replace
 
-from kcluster.cli.reports.verdict import exit_code
+from kcluster.cli.reports.verdict import VerdictFormat, exit_code, show
+from kcluster.tools.chaos.judges.hazards import Hazard
 from kcluster.tools.chaos.reports import junit
 from kcluster.tools.chaos.reports.report import AnomalyReport, Report
 from tests.support.chaos.reports import HOSTILE, largest, lost, small
@@ -43,3 +45,17 @@ def test_text_of_clients_stays_text() -> None:
     assert {element.tag for element in suites.iter()} == {
         "testsuites", "testsuite", "testcase", "failure",
     }  # fmt: skip
+
+
+def test_all_formats_say_what_the_counts_are_about_and_warn_of_the_program(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    hazards = [Hazard("acks", "out", "it writes with acks=0")]
+    report = replace(small(), has_program=True, program_warnings=hazards)
+    for each in VerdictFormat:
+        show(report, each)
+        printed = capsys.readouterr().out
+        assert "kcluster test-app" in printed and "it writes with acks=0" in printed
+        show(small(), each)
+        assert "test-app" not in capsys.readouterr().out
+    assert exit_code(report) == 0 and 'failures="0"' in junit.document(report)

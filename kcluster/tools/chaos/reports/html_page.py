@@ -23,6 +23,7 @@ from kcluster.tools.chaos.reports.wording import (
     heading,
     in_order,
     outages,
+    scope,
     share_outcomes,
     warning,
 )
@@ -91,6 +92,19 @@ def document(report: Report) -> str:
     title, style = TITLES.get(report.verdict, report.verdict), report.verdict
     if report.verdict == "ok" and warning(report):
         title, style = "No fault struck", "untested"
+    elif report.verdict == "ok" and report.has_program:
+        title = "Nothing of kcluster's own load was lost"
+    body = [
+        *_summary(report, title, style),
+        *_anomalies(report),
+        *(_time_line(report, report.course) if report.course is not None else ()),
+        *_rest(report),
+    ]
+    return page(f"{title}: {report.load.topic}", body)
+
+
+def page(title: str, body: Iterable[str]) -> str:
+    """A page with `STYLE`. `body` has its lines of HTML."""
     return "\n".join(
         [
             "<!doctype html>",
@@ -98,12 +112,9 @@ def document(report: Report) -> str:
             '<meta http-equiv="Content-Security-Policy"'
             " content=\"default-src 'none'; style-src 'unsafe-inline'\">",
             '<meta name="viewport" content="width=device-width">',
-            f"<title>{text(title)}: {text(report.load.topic)}</title>",
+            f"<title>{text(title)}</title>",
             f"<style>{STYLE}</style></head><body>",
-            *_summary(report, title, style),
-            *_anomalies(report),
-            *(_time_line(report, report.course) if report.course is not None else ()),
-            *_rest(report),
+            *body,
             "</body></html>",
         ]
     )
@@ -118,6 +129,10 @@ def _summary(report: Report, title: str, style: str) -> Iterator[str]:
         yield f"<p>{text(struck)}.</p>"
     yield f"<h1>{text(title)}</h1>"
     yield f"<p>{text(sentence[0].upper() + sentence[1:])}.</p>"
+    if counts := scope(report):
+        yield f"<p>{text(counts.capitalize())}.</p>"
+    for hazard in report.program_warnings:
+        yield f'<p class="warning">Warning: {text(hazard.text)}.</p>'
     begun = ""
     if report.course is not None:
         moment = time.localtime(report.course.begun_ms // 1000)
@@ -165,7 +180,7 @@ def _anomalies(report: Report) -> Iterator[str]:
         yield f"<h3>{text(heading(name, anomaly, report))}</h3>"
         findings = [finding for finding in report.findings if finding.anomaly == name]
         if not findings:
-            yield from _table(("example",), [(example,) for example in anomaly.examples])
+            yield from table(("example",), [(example,) for example in anomaly.examples])
             continue
         yield from _places(findings[:OPEN_MAX])
         if others := findings[OPEN_MAX:]:
@@ -176,7 +191,7 @@ def _anomalies(report: Report) -> Iterator[str]:
 
 def _places(findings: Iterable[Finding]) -> Iterator[str]:
     rows = [(finding.text, finding.causes) for finding in findings]
-    return _table(("what", "cause, the nearest first"), rows)
+    return table(("what", "cause, the nearest first"), rows)
 
 
 def _time_line(report: Report, course: Course) -> Iterator[str]:
@@ -189,14 +204,14 @@ def _time_line(report: Report, course: Course) -> Iterator[str]:
             (*map(_second, (one.begin_ms, one.end_ms)), one.subject, one.text, f"{one.times:,}")
             for one in course.faults
         ]
-        yield from _table(("from", "to", "what", "", "times"), rows)
+        yield from table(("from", "to", "what", "", "times"), rows)
         yield "</details>"
     reactions = [mark for mark in course.marks if mark.type in REACTIONS]
     if reactions:
         events = sum(mark.events for mark in reactions)
         yield "<details><summary>"
         yield f"{counted(events, 'election')} and changes of in-sync replicas</summary>"
-        yield from _table(
+        yield from table(
             ("at", "what", "similar ones at that time"),
             [(_second(each.at_ms), each.text, f"{each.events - 1:,}") for each in reactions],
         )
@@ -207,10 +222,10 @@ def _rest(report: Report) -> Iterator[str]:
     if report.errors:
         yield "<h2>Records that were not acknowledged</h2>"
         rows = sorted(report.errors.items(), key=lambda item: -item[1])
-        yield from _table(("error", "records"), [(name, f"{n:,}") for name, n in rows])
+        yield from table(("error", "records"), [(name, f"{n:,}") for name, n in rows])
     if report.notes:
         yield "<h2>Notes</h2>"
-        yield from _table(("",), [(note,) for note in report.notes])
+        yield from table(("",), [(note,) for note in report.notes])
     if report.command:
         yield f"<h2>To repeat it</h2><p><code>{text(report.command)}</code></p>"
 
@@ -219,7 +234,7 @@ def _second(at_ms: int | None) -> str:
     return "" if at_ms is None else f"{at_ms / 1000:,.3f} s"
 
 
-def _table(columns: tuple[str, ...], rows: Iterable[tuple[str | list[str], ...]]) -> Iterator[str]:
+def table(columns: tuple[str, ...], rows: Iterable[tuple[str | list[str], ...]]) -> Iterator[str]:
     """A table with the first rows."""
     kept = [*rows]
     yield "<table>"

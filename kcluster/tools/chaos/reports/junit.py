@@ -4,7 +4,8 @@ An anomaly that may happen with these settings fails its case only if it decides
 a promise has a failure if and only if the exit code is 11, and there is an error if not everything
 could be checked. The first case says how many faults struck: it fails with fewer than
 `--min-faults`, and is otherwise skipped if there was none. The program of `kcluster chaos run` has
-a further case, which fails unless it ended with 0.
+a further case, which fails unless it ended with 0, and one that always passes and has the warnings
+about it.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from kcluster.tools.chaos.reports.wording import (
     end_of_program,
     faults_struck,
     heading,
+    scope,
     warning,
 )
 
@@ -50,8 +52,10 @@ COMPLETE: Final = "everything could be checked"
 
 PROGRAM: Final = "the program ends with exit code 0"
 
+SCOPE: Final = "the cases about records judge kcluster's own load, not the program"
 
-class _Case(NamedTuple):
+
+class Case(NamedTuple):
     title: str
     outcome: str
     """The name of the element for `lines`."""
@@ -60,26 +64,29 @@ class _Case(NamedTuple):
 
 
 def document(report: Report) -> str:
-    cases = [*_cases(report)]
+    return suite(report.load.topic, report.load.seconds, [*_cases(report)])
+
+
+def suite(name: str, seconds: float, cases: list[Case]) -> str:
+    """A document with one test suite."""
     outcomes = Counter(case.outcome for case in cases if case.lines)
     failures, errors, skipped = outcomes["failure"], outcomes["error"], outcomes["skipped"]
-    seconds = f"{report.load.seconds:.3f}"
-    counts = f'tests="{len(cases)}" failures="{failures}" errors="{errors}" time="{seconds}"'
+    counts = f'tests="{len(cases)}" failures="{failures}" errors="{errors}" time="{seconds:.3f}"'
     lines = [
         '<?xml version="1.0" encoding="UTF-8"?>',
         f'<testsuites name="kcluster" {counts}>',
-        f'<testsuite name="{text(report.load.topic)}" {counts} skipped="{skipped}">',
-        *(_element(report, case) for case in cases),
+        f'<testsuite name="{text(name)}" {counts} skipped="{skipped}">',
+        *(_element(name, case) for case in cases),
         "</testsuite>",
         "</testsuites>",
     ]
     return "\n".join(lines)
 
 
-def _cases(report: Report) -> Iterator[_Case]:
+def _cases(report: Report) -> Iterator[Case]:
     if struck := faults_struck(report):
         outcome = "skipped" if warning(report) else "system-out"
-        yield _Case(FAULTS, "failure" if report.lacks_faults else outcome, [struck])
+        yield Case(FAULTS, "failure" if report.lacks_faults else outcome, [struck])
     cases = CASES if report.share is None else {**CASES, SHARE: OF_SHARE_GROUPS}
     known = {name for names in cases.values() for name in names}
     others = tuple(name for name in report.anomalies if name not in known)
@@ -91,19 +98,22 @@ def _cases(report: Report) -> Iterator[_Case]:
                 anomaly.is_promised or (name == "lost-write" and report.verdict == "lost")
             ):
                 lines += [heading(name, anomaly, report), *details(name, anomaly, report)]
-        yield _Case(title, "failure", lines)
+        yield Case(title, "failure", lines)
     is_incomplete = report.verdict == "incomplete"
     lines = [conclusion(report), *report.notes] if is_incomplete else []
-    yield _Case(COMPLETE, "error", lines)
+    yield Case(COMPLETE, "error", lines)
+    if about := scope(report):
+        warnings = [f"warning: {hazard.text}" for hazard in report.program_warnings]
+        yield Case(SCOPE, "system-out", [about, *warnings])
     if (code := report.program_exit_code) is not None:
-        yield _Case(PROGRAM, "failure", [end_of_program(code)] if code else [])
+        yield Case(PROGRAM, "failure", [end_of_program(code)] if code else [])
     elif report.has_program:
-        yield _Case(PROGRAM, "skipped", [end_of_program(None)])
+        yield Case(PROGRAM, "skipped", [end_of_program(None)])
 
 
-def _element(report: Report, case: _Case) -> str:
+def _element(name: str, case: Case) -> str:
     title, outcome, lines = case
-    begin = f'<testcase classname="kcluster.{text(report.load.topic)}" name="{text(title)}"'
+    begin = f'<testcase classname="kcluster.{text(name)}" name="{text(title)}"'
     if not lines:
         return f"{begin}/>"
     content = "\n".join(text(line) for line in lines)

@@ -16,6 +16,7 @@ from kcluster.basics.model import counted
 from kcluster.check.anomalies import JEPSEN
 from kcluster.tools.chaos.judges.faults import Fault
 from kcluster.tools.chaos.judges.findings import MAY_FOLLOW, OF_SHARE_GROUPS, Finding
+from kcluster.tools.chaos.judges.hazards import Hazard
 from kcluster.tools.chaos.judges.marks import Mark
 from kcluster.tools.chaos.judges.records import is_promised
 from kcluster.tools.chaos.judges.verdict import Verdict
@@ -196,6 +197,8 @@ class Report(msgspec.Struct, frozen=True):
     cluster cannot be read, as with `--bootstrap`."""
     min_faults: int = 0
     has_program: bool = False
+    program_warnings: list[Hazard] = []
+    """What the brokers have seen of the program's mistakes. It never changes the verdict."""
 
     @property
     def lacks_faults(self) -> bool:

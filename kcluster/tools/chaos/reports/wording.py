@@ -16,6 +16,11 @@ from kcluster.tools.chaos.reports.report import AnomalyReport, Report, ShareCoun
 SHOWN_MAX: Final = 10
 """How many findings of one anomaly are printed."""
 
+OWN_LOAD: Final = (
+    "these counts are those of kcluster's own load, not of the program; to find out whether the"
+    " program loses or duplicates records, use kcluster test-app"
+)
+
 
 def faults_struck(report: Report) -> str:
     """The sentence with which each form of the verdict begins; "" if faults were not counted."""
@@ -34,12 +39,18 @@ def warning(report: Report) -> str:
     return faults_struck(report) if report.faults_struck == 0 or report.lacks_faults else ""
 
 
+def scope(report: Report) -> str:
+    """What the counts of a run with a program are about; "" for a run without one."""
+    return OWN_LOAD if report.has_program else ""
+
+
 def as_json(report: Report) -> dict[str, object]:
     """The fields of the report. The number of faults and the warning about it come first."""
     return {
         "schema": report.schema,
         "faults_struck": report.faults_struck,
         "warning": warning(report) or None,
+        "scope": scope(report) or None,
         **msgspec.structs.asdict(report),
     }
 

@@ -43,16 +43,7 @@ def started_program(
     `names` are further variables for the bootstrap addresses. Call this before other threads run.
     """
     end_with_us = partial(platform.die_with_parent, os.getpid(), signal.SIGTERM)
-    run = Run(str(cluster.directory), [*topics], str(cluster.schemas or ""))
-    variables = (
-        cluster.client_settings().environment
-        | dict.fromkeys(names, cluster.bootstrap)
-        | {
-            "KCLUSTER_CLUSTER": cluster.name,
-            VARIABLE: msgspec.json.encode(run).decode(),
-        }
-    )
-    environment = os.environ | variables
+    environment = environment_of(cluster, topics, names)
     if platform.IS_LINUX:
         yield subprocess.Popen(program, env=environment, preexec_fn=end_with_us)  # noqa: PLW1509
         return
@@ -66,6 +57,19 @@ def started_program(
     ) as guard:
         yield process
         guard.kill()
+
+
+def environment_of(
+    cluster: Cluster, topics: Sequence[tuple[str, int, int]], names: Sequence[str]
+) -> dict[str, str]:
+    """The environment of this process, with the variables that lead a program to the cluster."""
+    run = Run(str(cluster.directory), [*topics], str(cluster.schemas or ""))
+    return (
+        os.environ
+        | cluster.client_settings().environment
+        | dict.fromkeys(names, cluster.bootstrap)
+        | {"KCLUSTER_CLUSTER": cluster.name, VARIABLE: msgspec.json.encode(run).decode()}
+    )
 
 
 def shell_status(status: int) -> int:

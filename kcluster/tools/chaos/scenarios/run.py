@@ -27,6 +27,7 @@ from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.processes.worker import Interrupts
 from kcluster.supervisor_client.find import recorded_cluster
 from kcluster.supervisor_client.like_kafka import check_release, checked_release
+from kcluster.tools.chaos.judges.hazards import ClientWatch, find_hazards
 from kcluster.tools.chaos.load.load import Load, LoadPlan
 from kcluster.tools.chaos.reports import last_verdict
 from kcluster.tools.chaos.reports.report import AnomalyReport, Report
@@ -122,10 +123,12 @@ def run_scenario(
 
         steps = Steps(scenario, cluster.name, TOPIC, options.seed, on_step, is_writing)
         stack.callback(steps.close)
-        program = None
+        program = watch = None
         if options.program:  # It starts as late as it can, which is before the threads of the load.
+            watch = ClientWatch(cluster)
             program = stack.enter_context(started_program(options.program, cluster))
             stack.callback(end_program, program)
+            stack.enter_context(watch)
         interrupted = stack.enter_context(interrupts())
         load.start()
         on_progress(Begun(scenario.about))
@@ -144,6 +147,7 @@ def run_scenario(
         report = load.judge(end.at_ms, has_program=program is not None)
         if program is not None:
             report = with_program(report, code, *_check_program_topics(cluster, on_progress))
+            report = replace(report, program_warnings=find_hazards(cluster, watch))
         if problem := last_verdict.save(report, cluster.name, None):
             on_progress(problem)
     return report

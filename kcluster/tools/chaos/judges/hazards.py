@@ -1,0 +1,196 @@
+"""Finds what the brokers can see of a program's mistakes, without knowing what it should do.
+
+    with ClientWatch(cluster) as watch:
+        ...                                  # the program runs
+    find_hazards(cluster, watch)
+
+Only clients on TCP are judged, so kcluster's own load and commands cause no hazard.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final, Self
+
+import msgspec
+
+from kcluster.basics import clock
+from kcluster.basics.model import TopicPartition
+from kcluster.client_core.batch_reader import BatchReader, FetchPosition
+from kcluster.client_core.operations import EARLIEST
+from kcluster.client_core.results import SHARE
+from kcluster.errors import KclusterError
+from kcluster.observe.clients import client_text
+from kcluster.wire.records.batches import read_records
+
+if TYPE_CHECKING:
+    from kcluster.client.admin import Admin
+    from kcluster.cluster import Cluster
+    from kcluster.wire.bus.monitoring import ClientConnection
+
+POLL_S: Final = 0.25
+"""How often a watch asks the brokers, which forget their connections when they are killed."""
+CONNECTIONS_MAX: Final = 10_000
+"""How many connections a watch keeps: the first ones."""
+SINGLE_USES: Final = 10
+SINGLE_USES_PER_BROKER: Final = 4
+"""So many connections with one record each show a new producer for each record. One producer may
+have such a connection to each broker."""
+RECORDS_MAX: Final = 50_000
+"""About how many keys of a topic are compared: the first ones of each partition."""
+BATCH_BYTES_MAX: Final = 64 << 20
+KEYS_S: Final = 5.0
+"""After this time, no further keys are read."""
+HAZARDS_MAX: Final = 50
+
+
+class Hazard(msgspec.Struct, frozen=True):
+    kind: str
+    """acks, no-idempotence, producer-per-record, key-in-two-partitions or commit-beyond-end; or
+    unchecked, when the cluster did not let the search finish."""
+    topic: str
+    text: str
+
+
+class ClientWatch:
+    """Collects the producers of a cluster during a `with` block. What the cluster had when this
+    object was made is not held against the program."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self.since_ms = clock.monotonic_ns() // 1_000_000
+        self.connections: dict[tuple[int, int, int], ClientConnection] = {}
+        """By the broker's id, the connection's number, and the time of its first record."""
+        self.ends: dict[TopicPartition, int] = {}
+        self.commits: set[Hazard] = set()
+        with contextlib.suppress(KclusterError):
+            admin = cluster.own_admin
+            every = _partitions(admin, None)
+            self.ends = {tp: end.offset for tp, end in admin.offsets(every).items()}
+            self.commits = set(_commits_beyond_the_end(admin))
+        self._is_over = threading.Event()
+        self._thread = threading.Thread(target=self._poll, name="client watch", daemon=True)
+
+    def __enter__(self) -> Self:
+        self._thread.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._is_over.set()
+        self._thread.join()
+
+    def _poll(self) -> None:
+        while not self._is_over.wait(POLL_S):
+            with contextlib.suppress(KclusterError):
+                for key, each in self._cluster.producer_connections().items():
+                    has_room = key in self.connections or len(self.connections) < CONNECTIONS_MAX
+                    if has_room and each.first_write_ms >= self.since_ms:
+                        self.connections[key] = each
+
+
+def find_hazards(cluster: Cluster, watch: ClientWatch | None = None) -> list[Hazard]:
+    """The hazards since `watch` was made. Without one, those since the start of the cluster, as
+    far as its running brokers remember their connections."""
+    found: list[Hazard] = []
+    try:
+        for hazard in _hazards(cluster, watch):
+            found.append(hazard)
+            if len(found) == HAZARDS_MAX:
+                break
+    except KclusterError as error:
+        found.append(Hazard("unchecked", "", f"not all of the program was checked: {error}"))
+    return found
+
+
+def _hazards(cluster: Cluster, watch: ClientWatch | None) -> Iterator[Hazard]:
+    since_ms, seen = (watch.since_ms, dict(watch.connections)) if watch else (0, {})
+    writers: dict[str, list[tuple[int, ClientConnection]]] = {}
+    for (broker, _, at_ms), each in (seen | cluster.producer_connections()).items():
+        for topic in each.writes_to:
+            if at_ms >= since_ms and topic != "_schemas":  # the schema registry writes to that
+                writers.setdefault(topic, []).append((broker, each))
+    for topic in sorted(writers):
+        yield from of_writers(topic, writers[topic])
+
+    admin = cluster.own_admin
+    events = [each for each in cluster.events() if each.monotonic_ns // 1_000_000 >= since_ms]
+    # A log that has lost committed records may end before an offset that was right.
+    if not any(each.event == "PowerLost" for each in events):
+        cut = {each.topic for each in events if each.fields.get("source") in ("unclean", "lossy")}
+        for hazard in _commits_beyond_the_end(admin):
+            if hazard.topic not in cut and not (watch and hazard in watch.commits):
+                yield hazard
+    resized = {each.topic for each in events if each.event in ("PartitionsAdded", "TopicDeleted")}
+    deadline = clock.monotonic() + KEYS_S
+    for topic in sorted(writers.keys() - resized):
+        # Stream processors write a changelog to the partition of the task, whatever its keys are.
+        if "changelog" not in topic:
+            yield from _key_in_two_partitions(admin, topic, watch.ends if watch else {}, deadline)
+
+
+def of_writers(topic: str, writers: list[tuple[int, ClientConnection]]) -> Iterator[Hazard]:
+    """The hazards of the connections that have written to a topic, each with its broker's id."""
+    for acks, when in (0, "does not learn of refused records"), (1, "loses records with a leader"):
+        if client := next((each for _, each in writers if each.acks == acks), None):
+            text = f"{client_text(client)} writes to {topic} with acks={acks}, so it {when}"
+            yield Hazard("acks", topic, text)
+    if client := next((each for _, each in writers if not each.is_idempotent), None):
+        text = f"{client_text(client)} writes to {topic} without idempotence"
+        yield Hazard(
+            "no-idempotence", topic, f"{text}, so a retry can duplicate or reorder records"
+        )
+    brokers = [broker for broker, each in writers if each.is_single_use]
+    if len(brokers) >= max(SINGLE_USES, SINGLE_USES_PER_BROKER * len(set(brokers))):
+        text = f"{len(brokers):,} connections wrote one record each to {topic}"
+        why = "a new producer for each record is slow, and its records have no order"
+        yield Hazard("producer-per-record", topic, f"{text}: {why}")
+
+
+def _commits_beyond_the_end(admin: Admin) -> Iterator[Hazard]:
+    for group in admin.describe_groups():
+        for at in group.partitions if group.type != SHARE else ():
+            if at.committed is not None and at.log_end is not None and at.committed > at.log_end:
+                text = f"group {group.group} has committed offset {at.committed:,}"
+                where = f"{at.topic}-{at.partition}, beyond the end of the log"
+                yield Hazard("commit-beyond-end", at.topic, f"{text} of {where}")
+
+
+def _partitions(admin: Admin, names: list[str] | None) -> list[TopicPartition]:
+    """The partitions of these topics, or of all, that have a leader."""
+    topics = admin.topics(names)
+    return admin.led(TopicPartition(it.name, part.index) for it in topics for part in it.partitions)
+
+
+def _key_in_two_partitions(
+    admin: Admin, topic: str, begins: dict[TopicPartition, int], deadline: float
+) -> Iterator[Hazard]:
+    """Yields at most one hazard. The records before `begins` are left out."""
+    partitions = _partitions(admin, [topic])
+    if len(partitions) < 2:
+        return
+    homes: dict[int, TopicPartition] = {}  # by the hash of a key, because keys may be long
+    for tp, start in admin.offsets(partitions, EARLIEST).items():
+        begin = max(start.offset, begins.get(tp, 0))
+        for key in _keys(admin, tp, begin, begin + RECORDS_MAX // len(partitions), deadline):
+            if (home := homes.setdefault(hash(key), tp)) != tp:
+                text = f"the key {key[:60].decode(errors='replace')!r} is in {home} and in {tp}"
+                yield Hazard(
+                    "key-in-two-partitions", topic, f"{text}, so its records have no order"
+                )
+                return
+
+
+def _keys(admin: Admin, tp: TopicPartition, at: int, end: int, deadline: float) -> Iterator[bytes]:
+    """Empty keys are left out, because librdkafka gives them a random partition."""
+    reader = BatchReader()
+    while at < end and clock.monotonic() < deadline:
+        batches = admin.do(reader.read(FetchPosition(tp, at))).batches
+        if not batches:
+            return
+        for batch in batches:
+            if batch.has_records and at < end:
+                records = read_records(batch.data, limit=BATCH_BYTES_MAX)
+                yield from (each.key for each in records if each.key and at <= each.offset < end)
+            at = batch.header.last_offset + 1
