@@ -11,10 +11,11 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from kcluster.cluster import AsyncCluster, Cluster
+    from kcluster.tools.trials.engine import run_trials
 
 __version__ = "0.1.0"
 
-__all__ = ["AsyncCluster", "Cluster"]
+__all__ = ["AsyncCluster", "Cluster", "run_trials"]
 
 
 def __getattr__(name: str) -> Any:
@@ -22,4 +23,5 @@ def __getattr__(name: str) -> Any:
     them."""
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(importlib.import_module("kcluster.cluster"), name)
+    module = "kcluster.tools.trials.engine" if name == "run_trials" else "kcluster.cluster"
+    return getattr(importlib.import_module(module), name)

@@ -111,9 +111,9 @@ def _without_program(command: str, arguments: list[str]) -> tuple[list[str], lis
     program, which begin with `--`. Without `--`, the program may begin with the second word after
     `run`. For other commands, the second list is empty."""
     place = len(arguments)
-    if command == "run":
-        place = arguments.index("--" if "--" in arguments else "run")
-        place += 2 * (arguments[place] == "run")
+    if command in ("run", "test-app"):
+        place = arguments.index("--" if "--" in arguments else command)
+        place += 2 * (arguments[place] == command)
     return arguments[:place], arguments[place:]
 
 

@@ -66,9 +66,27 @@ def encoding_parser(
     key: bytes | None,
     note: Callable[[str], None],
 ) -> Parse:
-    """A parser that encodes the records of `parse`, and skips empty lines. `schemas` has the schema
-    and the message type for "key" and for "value". `key` is that of every record. `note` is called
-    for each file that is registered as a new version."""
+    """A parser that encodes the records of `parse` as `record_encoder` does, and skips empty lines.
+    `key` is that of every record."""
+    encode = record_encoder(client, topic, schemas, note)
+
+    def encoded(line: bytes, number: int) -> Input | None:
+        record = parse(line, number) if line.strip() else None
+        if record is None:
+            return None
+        return encode(record if key is None else record._replace(key=key, key_decoded=b""))
+
+    return encoded
+
+
+def record_encoder(
+    client: RegistryClient,
+    topic: str,
+    schemas: Mapping[str, tuple[str | None, str | None]],
+    note: Callable[[str], None],
+) -> Callable[[Input], Input]:
+    """A function that encodes a record. `schemas` has the schema and the message type for "key" and
+    for "value". `note` is called for each file that is registered as a new version."""
     for part, (name, message) in schemas.items():
         if not name and (name, message) != (None, None):
             option = "--key-schema" if part == "key" else "--schema"
@@ -79,12 +97,7 @@ def encoding_parser(
         if name
     ]
 
-    def encoded(line: bytes, number: int) -> Input | None:
-        record = parse(line, number) if line.strip() else None
-        if record is None:
-            return None
-        if key is not None:
-            record = record._replace(key=key, key_decoded=b"")
+    def encoded(record: Input) -> Input:
         for encoder in encoders:
             record = encoder.record(record)
         return record

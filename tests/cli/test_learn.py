@@ -20,7 +20,7 @@ def test_the_list_says_which_lessons_are_done(capsys: pytest.CaptureFixture[str]
     assert progress.save(Progress(["07-isr"]), progress.path_of()) == ""
     assert main.run(["learn", "--list"]) == 0
     lines = capsys.readouterr().out.splitlines()
-    assert len(lines) == 18
+    assert len(lines) == 19
     assert lines[7].split() == ["7", "Leader", "and", "ISR", "yes"]
     assert lines[8].split()[-1] == "-"
 

@@ -208,7 +208,7 @@ def test_a_lesson_is_done_with_its_last_step_however_it_is_left(app: Top) -> Non
 
 @pytest.mark.parametrize(
     ("keys", "number"),
-    [("2", 2), ("10", 10), ("17", 17), ("18", 8), ("23", 3), ("122", 2), ("1v2", 2), ("30", 3)],
+    [("2", 2), ("10", 10), ("18", 18), ("19", 9), ("23", 3), ("122", 2), ("1v2", 2), ("30", 3)],
 )
 def test_digits_in_the_list_choose_a_lesson_and_no_broker(app: Top, keys: str, number: int) -> None:
     assert "1-3 broker" not in press(app, *keys)

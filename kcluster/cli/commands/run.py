@@ -20,26 +20,10 @@ import typer
 
 from kcluster.basics.signals import ENDING_SIGNALS
 from kcluster.cli.framework import output
-from kcluster.cli.framework.broker_settings import broker_settings
-from kcluster.cli.framework.options import milliseconds, new_topic, rack_names, settings
+from kcluster.cli.framework import start_options as start
+from kcluster.cli.framework.options import milliseconds, new_topic
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.cli.framework.signal_handlers import handling
-from kcluster.cli.framework.start_options import (
-    FIRST_ID_MAX,
-    Acls,
-    AdvertisedHost,
-    Auth,
-    BrokerConfigs,
-    LikeKafka,
-    NewTopics,
-    Racks,
-    SchemaRegistry,
-    Schemas,
-    StartTimeout,
-    Tls,
-    first_broker_id,
-    has_registry,
-)
 from kcluster.errors import UsageError
 
 app = typer.Typer()
@@ -57,39 +41,23 @@ class ProgramNotFound(UsageError):
 def run(
     context: typer.Context,
     program: list[str] = argument("COMMAND...", "The program and its arguments."),
-    brokers: int = option("-n, --brokers N", "Number of brokers.", 3, min=1, max=64),
-    topic: NewTopics = None,
-    env: list[str] | None = option(
-        "--env NAME",
-        "Set this environment variable to the bootstrap addresses, too; can be repeated.",
-    ),
-    port: int | None = option(
-        "-p, --port PORT",
-        "Port of the first broker; the other brokers use the next ports. By default, free"
-        " ports are chosen.",
-        min=1,
-        max=65535,
-    ),
-    host: str | None = option(
-        "--host ADDRESS,...", "Addresses on which brokers listen (127.0.0.1)."
-    ),
-    advertise: AdvertisedHost = None,
-    first_id: int | None = option(
-        "--first-id ID",
-        "Id of the first broker (1 by default); the other brokers get the next ids.",
-        min=0,
-        max=FIRST_ID_MAX,
-    ),
-    like_kafka: LikeKafka = None,
-    racks: Racks = None,
-    tls: Tls = None,
-    auth: Auth = None,
-    acls: Acls = None,
-    schema_registry: SchemaRegistry = None,
-    schemas: Schemas = None,
+    brokers: start.Brokers = 3,
+    topic: start.NewTopics = None,
+    env: start.Variables = None,
+    port: start.Port = None,
+    host: start.Host = None,
+    advertise: start.AdvertisedHost = None,
+    first_id: start.FirstId = None,
+    like_kafka: start.LikeKafka = None,
+    racks: start.Racks = None,
+    tls: start.Tls = None,
+    auth: start.Auth = None,
+    acls: start.Acls = None,
+    schema_registry: start.SchemaRegistry = None,
+    schemas: start.Schemas = None,
     name: str | None = option("--name NAME", "Name of the cluster, instead of a generated one."),
-    timeout: StartTimeout = "30s",
-    config: BrokerConfigs = None,
+    timeout: start.StartTimeout = "30s",
+    config: start.BrokerConfigs = None,
 ) -> int:
     """Run a program with a cluster of its own.
 
@@ -104,7 +72,6 @@ def run(
     kcluster run -- sh -c 'kcluster kill-broker 1 && ./check.sh'
     """
     from kcluster.cluster import Cluster
-    from kcluster.supervisor_client.wording import worded_for
     from kcluster.tools.chaos.scenarios.program import shell_status, started_program
 
     class OwnCluster(Cluster):
@@ -112,26 +79,10 @@ def run(
 
     check_program(program, "kcluster run -- COMMAND")
     topics = [new_topic(text) for text in topic or []]
-    with worded_for("run"):
-        options = broker_settings(settings(config)) if config else {}
-        first_id = first_broker_id(first_id, options)
-    schema_registry = has_registry(context, schema_registry, schemas)
     with OwnCluster(
-        brokers,
-        options,
         name=name or f"run-{os.getpid()}",
-        port=port,
-        host=host,
-        advertise=advertise,
-        first_id=first_id,
-        like_kafka=like_kafka,
-        racks=rack_names(racks, "kcluster run --racks a,b,c -- COMMAND") if racks else None,
-        tls=tls,
-        auth=auth,
-        acls=acls,
-        schema_registry=schema_registry,
-        schemas=schemas if schema_registry else None,
         timeout=milliseconds(timeout) / 1000,
+        **start.cluster_arguments(context),
     ) as cluster:
         output.note(f"cluster {cluster.name} accepts writes at {cluster.bootstrap}")
         for topic_name, partitions, replicas in topics:

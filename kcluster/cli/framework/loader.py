@@ -22,6 +22,7 @@ MODULES: Final = {
     **dict.fromkeys(("start-broker", "stop-broker", "restart-broker"), "brokers"),
     **dict.fromkeys(("pause-broker", "resume-broker", "add-broker"), "brokers"),
     "groups": "group_ls_alias",
+    "test-app": "test_app",
     "kill-broker": "kill",
     "remove-broker": "remove",
     "dump-segment": "dump",

@@ -3,17 +3,53 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
 from kcluster.cli.framework import defaults
+from kcluster.cli.framework.options import rack_names, settings
 from kcluster.cli.framework.parameters import TYPED, shared, source_of
 from kcluster.errors import InvalidInput
 
 FIRST_ID_MAX = 1_000_000_000
 """Broker ids are signed 32-bit numbers in Kafka's protocol. The limit leaves room for the ids of
 the other brokers."""
+
+Brokers = Annotated[int, shared("-n, --brokers N", "Number of brokers.", min=1, max=64)]
+
+Variables = Annotated[
+    list[str] | None,
+    shared(
+        "--env NAME",
+        "Set this environment variable to the bootstrap addresses, too; can be repeated.",
+    ),
+]
+
+Port = Annotated[
+    int | None,
+    shared(
+        "-p, --port PORT",
+        "Port of the first broker; the other brokers use the next ports. By default, free"
+        " ports are chosen.",
+        min=1,
+        max=65535,
+    ),
+]
+
+Host = Annotated[
+    str | None, shared("--host ADDRESS,...", "Addresses on which brokers listen (127.0.0.1).")
+]
+
+FirstId = Annotated[
+    int | None,
+    shared(
+        "--first-id ID",
+        "Id of the first broker (1 by default); the other brokers get the next ids.",
+        min=0,
+        max=FIRST_ID_MAX,
+    ),
+]
 
 AdvertisedHost = Annotated[
     str | None,
@@ -90,6 +126,27 @@ Schemas = Annotated[
     Path | None,
     shared("--schemas DIR", "Register the schema files in DIR; implies --schema-registry."),
 ]
+
+
+def cluster_arguments(context: typer.Context) -> dict[str, Any]:
+    """The arguments of `Cluster`, from the options that `run` and `test-app` have in common."""
+    from kcluster.cli.framework.broker_settings import broker_settings
+    from kcluster.supervisor_client.wording import worded_for
+
+    given = context.params
+    with worded_for("run"):
+        config = broker_settings(settings(given["config"])) if given["config"] else {}
+        first_id = first_broker_id(given["first_id"], config)
+    registry = has_registry(context, given["schema_registry"], given["schemas"])
+    racks = given["racks"] and rack_names(given["racks"], "kcluster run --racks a,b,c -- COMMAND")
+    plain = "brokers", "port", "host", "advertise", "like_kafka", "tls", "auth", "acls"
+    return {name: given[name] for name in plain} | {
+        "config": config,
+        "first_id": first_id,
+        "racks": racks or None,
+        "schema_registry": registry,
+        "schemas": given["schemas"] if registry else None,
+    }
 
 
 def has_registry(context: typer.Context, wish: bool | None, schemas: Path | None) -> bool | None:

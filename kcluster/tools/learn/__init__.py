@@ -9,8 +9,9 @@ course       the state machine: which lesson is open, and which step was noticed
 progress     stores which lessons a user has finished
 commands     runs the commands of a lesson in the background
 hold         a worker for lessons, which holds a record of a share group
+billing      a program for lessons, which `test-app` tests with the input `orders.txt`
 session      all of that on a running cluster, for plain text and tests
 
 `docs/lessons.md` describes the format for people who write lessons. Only `progress`, `files`,
-`commands`, `hold` and `session` touch files or processes.
+`commands`, `hold`, `billing` and `session` touch files or processes.
 """

@@ -6,6 +6,8 @@
     kill -9 consume learn-first           ends the newest running command that begins like this;
                                           -INT does the same as Ctrl-C
     hold learn-queue                      the worker of `hold.py`
+    test-app -i orders=$ORDERS -- $BILLING write-first
+                                          the file `orders.txt`, and the program of `billing.py`
 
 They look like lines for a shell, but no shell runs them.
 """
@@ -23,6 +25,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
+from pathlib import Path
 from typing import IO, Final
 
 from kcluster.basics import interpreter
@@ -44,8 +47,17 @@ KILL: Final = re.compile(r"kill -(9|INT) (.+)")
 
 HOLD: Final = "hold"
 
+BILLING: Final = "kcluster.tools.learn.billing"
+ORDERS: Final = Path(__file__).with_name("orders.txt")
+
 END_S: Final = 3.0
 """How long interrupted commands have to end. Members of a group leave it in this time."""
+
+
+def _expanded(command: str, billing: Sequence[str]) -> str:
+    """The command with the path for $ORDERS, and with these words for $BILLING."""
+    command = command.replace("$ORDERS", shlex.quote(str(ORDERS)))
+    return command.replace("$BILLING", shlex.join(billing))
 
 
 class Commands:
@@ -117,13 +129,14 @@ class Commands:
             numbers, bar, rest = command.rpartition(" | ")
             if begins(rest, HOLD):
                 return shlex.join([sys.executable, "-m", *self._module(rest)])
+            rest = _expanded(rest, [sys.executable, "-m", BILLING])
             return f"{numbers}{bar}{typed(f'kcluster {rest}')}"
         process = self._newest(found[2])
         return f"kill -{found[1]} {process.pid if process is not None else 'PID'}"
 
     def _module(self, command: str) -> list[str]:
         """The module that carries out this command, and its arguments."""
-        words = shlex.split(command)
+        words = shlex.split(_expanded(command, interpreter.command(BILLING)))
         if words[0] == HOLD:
             return ["kcluster.tools.learn.hold", *words[1:], self._cluster]
         return ["kcluster.cli.main", *words]

@@ -122,8 +122,8 @@ class Learn(ListPage[CheckedLesson]):
     def foot(self, width: int, height: int) -> list[Line]:
         """What the lesson under the cursor asks, or teaches if it is done."""
         row = self.chosen()
-        room = height - len(self.course.lessons) - 2
-        if row is None or room < 1:
+        room = max(height - len(self.course.lessons) - 2, 1)  # If need be, the list scrolls.
+        if row is None:
             return []
         brief = row.lesson.guess.question
         if row.name in self.course.progress.done:

@@ -41,6 +41,7 @@ CLAIMS = {
         3: "in delivery 2",
         6: "4 is archived.* lag is 0",
     },
+    "18-test-app": {1: "lost: [1-9]", 3: "twice: [1-9]"},
 }
 """By lesson and step: what its text has to say. These figures are the same on every cluster."""
 

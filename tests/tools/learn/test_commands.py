@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shlex
+import sys
 import time
 
 import pytest
@@ -9,6 +11,7 @@ import pytest
 from kcluster.tools.learn import commands as c
 from kcluster.tools.learn.commands import Commands
 from kcluster.tools.learn.conditions import Ended, Printed
+from kcluster.tools.trials.plan import read_input
 
 WAIT_S = 30
 
@@ -51,3 +54,10 @@ def test_a_command_that_prints_too_fast_waits(monkeypatch: pytest.MonkeyPatch) -
         assert time.monotonic() < deadline
     assert found + len(commands.news()) > 20
     commands.close()
+
+
+def test_a_command_with_the_program_of_the_course_is_shown_as_it_can_be_typed() -> None:
+    shown = Commands("dev").shown("test-app -i orders=$ORDERS -- $BILLING write-first")
+    program = [sys.executable, "-m", "kcluster.tools.learn.billing", "write-first"]
+    assert shlex.split(shown)[-7:] == ["-i", f"orders={c.ORDERS}", "--", *program]
+    assert len(read_input("orders", c.ORDERS).records) == 30

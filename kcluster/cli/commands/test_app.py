@@ -1,0 +1,191 @@
+"""`kcluster test-app`: find out whether a program loses, duplicates or reorders records."""
+
+from __future__ import annotations
+
+import enum
+import json
+import signal
+from typing import TYPE_CHECKING
+
+import typer
+
+from kcluster.basics.signals import ENDING_SIGNALS
+from kcluster.cli.commands.run import check_program
+from kcluster.cli.framework import output
+from kcluster.cli.framework import start_options as start
+from kcluster.cli.framework.options import milliseconds, new_topic
+from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.cli.framework.signal_handlers import handling
+from kcluster.cli.reports.verdict import VerdictFormat, VerdictOutput
+from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY, InvalidInput
+
+if TYPE_CHECKING:
+    from kcluster.tools.trials.report import Report
+
+app = typer.Typer()
+
+EXIT_CODES = {"ok": 0, "broken": EXIT_CHECK_FAILED, "incomplete": EXIT_UNHEALTHY}
+
+
+class Expect(enum.StrEnum):
+    AT_LEAST_ONCE = "at-least-once"
+    EXACTLY_ONCE = "exactly-once"
+
+
+@app.command(name="test-app", context_settings={"allow_interspersed_args": False})
+def test_app(
+    context: typer.Context,
+    program: list[str] = argument("COMMAND...", "The program and its arguments."),
+    input: list[str] | None = option(
+        "-i, --input TOPIC=FILE",
+        "Records for a topic that the program reads: one value in each line, or lines as kcluster"
+        " consume -o jsonl prints them. Can be repeated. With --feed, only FILE.",
+    ),
+    expect: Expect = option("--expect", "What the program promises.", Expect.AT_LEAST_ONCE),
+    strict: bool = flag("--strict", "Fail at warnings, too."),
+    trial: list[str] | None = option("--trial NAME", "Run only this trial; can be repeated."),
+    keep: bool = flag("--keep", "Leave the cluster of --trial running, for kcluster top."),
+    lookup: list[str] | None = option(
+        "--lookup TOPIC=FILE", "Records for a topic that is written before the program starts."
+    ),
+    results: list[str] | None = option(
+        "--results TOPIC", "Compare only this topic, not all that get results; can be repeated."
+    ),
+    last_value: list[str] | None = option(
+        "--last-value TOPIC", "Compare only the last value of each key in this topic."
+    ),
+    ignore: list[str] | None = option(
+        "--ignore FIELD", "Do not compare this field, such as value.attempt; can be repeated."
+    ),
+    state: str = option(
+        "--state COMMAND",
+        "Shell command that prints the results in a database, one in each line.",
+        "",
+    ),
+    reset: str = option(
+        "--reset COMMAND", "Shell command that deletes them before each run. Runs take turns.", ""
+    ),
+    feed: str = option(
+        "--feed COMMAND",
+        "Shell command that gives the program one record of --input, which it reads from standard"
+        " input. Exit code 0 says that the program has acknowledged it.",
+        "",
+    ),
+    timeout: str = option(
+        "--timeout TIME", "Longest time for the program to start, or to commit again.", "75s"
+    ),
+    settle: str = option(
+        "--settle TIME", "Results are complete when none has come for this time.", "2s"
+    ),
+    jobs: int | None = option(
+        "-j, --jobs N", "Number of runs at once. By default, what the machine allows.", min=1
+    ),
+    brokers: start.Brokers = 3,
+    topic: start.NewTopics = None,
+    env: start.Variables = None,
+    port: start.Port = None,
+    host: start.Host = None,
+    advertise: start.AdvertisedHost = None,
+    first_id: start.FirstId = None,
+    like_kafka: start.LikeKafka = None,
+    racks: start.Racks = None,
+    tls: start.Tls = None,
+    auth: start.Auth = None,
+    acls: start.Acls = None,
+    schema_registry: start.SchemaRegistry = None,
+    schemas: start.Schemas = None,
+    config: start.BrokerConfigs = None,
+    output_format: VerdictOutput = VerdictFormat.TABLE,
+) -> int:
+    """Test whether a program loses or duplicates records.
+
+    The program runs twice without faults, which shows its results. Then it runs once for each of
+    ten trials, on a new cluster, which provokes one classic failure at the worst moment. It finds
+    the cluster in KAFKA_BOOTSTRAP_SERVERS, and needs no change. See docs/test-app.md.
+
+    The exit code is 11 if the expectation is broken, and 10 if there is no verdict. A lost record
+    breaks at-least-once. Duplicates, wrong totals and processed records of aborted transactions
+    also break exactly-once. Other findings are warnings.
+
+    \b
+    kcluster test-app --input in=orders.jsonl -- python app.py
+    kcluster test-app -i in=orders.jsonl --expect exactly-once -o junit -- java -jar app.jar
+    kcluster test-app -i in=orders.jsonl --trial hold-one --keep -- python app.py
+    """
+    from kcluster.tools.trials.engine import try_program
+    from kcluster.tools.trials.plan import EXAMPLE, Plan
+
+    check_program(program, EXAMPLE)
+    output.be_quiet_if(output_format is VerdictFormat.JSON)
+    plan = Plan(
+        program=program,
+        inputs=_files("--input", input, has_topics=not feed),
+        expect="exactly-once" if expect is Expect.EXACTLY_ONCE else "at-least-once",
+        strict=strict,
+        trials=trial or (),
+        lookups=_files("--lookup", lookup, has_topics=True),
+        outputs=results or (),
+        last_value=last_value or (),
+        ignore=ignore or (),
+        feed=feed,
+        state=state,
+        reset=reset,
+        topics=[new_topic(text) for text in topic or []],
+        env=env or (),
+        cluster=start.cluster_arguments(context),
+        timeout=milliseconds(timeout) / 1000,
+        settle=milliseconds(settle) / 1000,
+        jobs=jobs,
+        keep=keep,
+    )
+    with handling(ENDING_SIGNALS, signal.default_int_handler):
+        report = try_program(plan, output.note)
+    _show(report, output_format)
+    for each in report.trials:
+        if each.cluster:
+            _start_kept(each.cluster)
+    return EXIT_CODES[report.verdict]
+
+
+def _files(name: str, texts: list[str] | None, *, has_topics: bool) -> dict[str, str]:
+    """The files by their topics."""
+    files: dict[str, str] = {}
+    for text in texts or ():
+        topic, equals, file = text.partition("=") if has_topics else (text, "=", text)
+        if not (topic and equals and file) or topic in files:
+            why = f"topic {topic} has a file already" if topic in files else "it is not TOPIC=FILE"
+            raise InvalidInput(f"{name} cannot be {text!r}", why, f"{name} in=orders.jsonl")
+        files[topic] = file
+    return files
+
+
+def _show(report: Report, output_format: VerdictFormat) -> None:
+    from kcluster.tools.trials import documents
+
+    match output_format:
+        case VerdictFormat.JSON:
+            output.json(report)
+        case VerdictFormat.JUNIT:
+            output.document(documents.junit_document(report))
+        case VerdictFormat.HTML:
+            output.document(documents.html_document(report))
+        case _:
+            lines = [*documents.lines(report, is_wide=output_format is VerdictFormat.WIDE)]
+            conclusion = documents.conclusion(report)
+            for line in [conclusion, *lines] if report.problem else [*lines, conclusion]:
+                output.data(line)
+
+
+def _start_kept(name: str) -> None:
+    """Start the cluster of a trial again, in the background."""
+    from kcluster.processes.launch import Launch
+
+    launch = Launch()
+    request = {"type": "Up", "name": name, "is_detached": True, "is_any_port": True}
+    launch.write(json.dumps(request).encode())
+    is_up = any(json.loads(line).get("event") == "up" for line in launch.lines())
+    launch.close()
+    output.note(
+        f"cluster {name} is kept; see it with kcluster {'top' if is_up else 'up'} -c {name}"
+    )
+    output.note(f"to delete it: kcluster purge -c {name}")

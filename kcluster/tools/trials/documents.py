@@ -1,0 +1,172 @@
+"""The outcome of `kcluster test-app` as text, as JUnit XML and as an HTML page."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from typing import Final
+
+from kcluster.basics.model import counted, first_names, with_and
+from kcluster.tools.chaos.reports import html_page, junit
+from kcluster.tools.chaos.reports.markup import text
+from kcluster.tools.trials.report import Finding, OutputReport, Report, TrialReport
+from kcluster.tools.trials.results import FIELDS_NAMED, Kind
+
+WORDS: Final = {
+    Kind.LOST: "lost",
+    Kind.ABORTED: "aborted records processed",
+    Kind.WRONG_TOTALS: "wrong totals",
+    Kind.DUPLICATES: "duplicates",
+    Kind.REORDERED: "reordered",
+    Kind.STALE: "stale last values",
+    Kind.DEAD_LETTERS: "sent to a dead-letter topic",
+    Kind.STUCK: "stuck",
+    Kind.CRASH_LOOP: "crash loop",
+}
+
+MARKS: Final = {"failure": "✗", "error": "?", "system-out": "!", "skipped": "-", "": "✓"}
+STYLES: Final = {"ok": "ok", "broken": "violated", "incomplete": "incomplete"}
+"""The classes of `html_page.STYLE` for each verdict."""
+
+
+def summary(finding: Finding) -> str:
+    words = WORDS[finding.kind]
+    return f"{words}: {finding.count:,} in {finding.output}" if finding.count else words
+
+
+def outcome(trial: TrialReport) -> str:
+    if trial.reason:
+        what = "not provoked" if trial.outcome == "not-provoked" else "does not apply"
+        return f"{what}: {trial.reason}"
+    restarts = f" (the program ended {counted(trial.exits, 'time')})" if trial.exits else ""
+    return ("; ".join(map(summary, trial.findings)) or "same") + restarts
+
+
+def _standing(trial: TrialReport) -> str:
+    """The element of JUnit XML for a trial; empty if it has passed without a warning."""
+    if trial.reason:
+        return "error" if trial.is_needed else "skipped"
+    if any(finding.fails for finding in trial.findings):
+        return "failure"
+    return "system-out" if trial.findings else ""
+
+
+def conclusion(report: Report) -> str:
+    if report.problem:
+        return f"no verdict: {report.problem.splitlines()[0]}"
+    names: dict[str, list[str]] = {standing: [] for standing in MARKS}
+    for trial in report.trials:
+        names[_standing(trial)].append(trial.title)
+    if names["failure"]:
+        kinds = {one.kind for trial in report.trials for one in trial.findings if one.fails}
+        what = ", ".join(words for kind, words in WORDS.items() if kind in kinds)
+        return f"{report.expect} failed in {with_and(names['failure'])}: {what}"
+    if names["error"]:
+        return f"no verdict: {with_and(names['error'])} could not be provoked"
+    if report.verdict != "ok":
+        return "no verdict: no trial has provoked a failure"
+    tried = [trial for trial in report.trials if not trial.reason]
+    unfinished = [each.title for each in tried if any(not one.count for one in each.findings)]
+    parts = []
+    if compared := len(tried) - len(unfinished):
+        warned = len(names["system-out"]) - len(unfinished)
+        warnings = f", with warnings in {warned}" if warned else ""
+        parts.append(f"{report.expect} held in {counted(compared, 'trial')}{warnings}")
+    if unfinished:
+        parts.append(f"in {with_and(unfinished)}, the program did not finish its work")
+    return "; ".join(parts)
+
+
+def _output(output: OutputReport) -> str:
+    what = counted(output.results, "result")
+    if output.by_last_value:
+        what = f"the last values of {counted(output.results, 'key')}"
+    elif output.has_order:
+        what += " and their order"
+    if output.varying:
+        what += f", without the fields that vary: {first_names(output.varying, FIELDS_NAMED)}"
+    hidden = "" if output.is_distinct else "; many are equal, so a duplicate can hide a loss"
+    return f"compared in {output.name}: {what}{hidden}"
+
+
+def _learned(report: Report) -> Iterator[str]:
+    if report.groups:
+        groups = first_names(report.groups, FIELDS_NAMED)
+        yield f"group {groups} commits within {report.commit_s:g} s"
+    yield from report.clients
+    yield from map(_output, report.outputs)
+    yield from report.problem.splitlines()[1:]
+    if report.hint:
+        yield f"try: {report.hint}"
+
+
+def _details(trial: TrialReport, finding: Finding) -> Iterator[tuple[str, list[str]]]:
+    yield "such as" if finding.count else "it printed", finding.examples
+    yield "course", [f"{step.at_s:5.1f} s  {step.text}" for step in trial.steps]
+    yield "cause", [finding.cause]
+    yield "cure", [finding.cure]
+
+
+def _explained(trial: TrialReport, finding: Finding) -> Iterator[str]:
+    for label, texts in _details(trial, finding):
+        yield from (f"  {'' if index else label:<10} {one}" for index, one in enumerate(texts))
+
+
+def _findings(report: Report) -> list[tuple[TrialReport, Finding]]:
+    """The findings that fail come first."""
+    found = [(trial, finding) for trial in report.trials for finding in trial.findings]
+    return sorted(found, key=lambda each: (not each[1].fails, [*Kind].index(each[1].kind)))
+
+
+def lines(report: Report, *, is_wide: bool = False) -> Iterator[str]:
+    """The text before the conclusion. Findings of the same kind and cause are explained once,
+    unless `is_wide`."""
+    yield from _learned(report)
+    explained = set()
+    for trial, finding in _findings(report):
+        if is_wide or (finding.kind, finding.cause) not in explained:
+            explained.add((finding.kind, finding.cause))
+            yield ""
+            yield f"{'' if finding.fails else 'warning from '}{trial.title}: {summary(finding)}"
+            yield from _explained(trial, finding)
+    if report.trials:
+        yield ""
+    title_width = max((len(trial.title) for trial in report.trials), default=0)
+    width = max((len(trial.about) for trial in report.trials), default=0)
+    for trial in report.trials:
+        mark = MARKS[_standing(trial)]
+        yield f"{mark} {trial.title:<{title_width}}  {trial.about:<{width}}  {outcome(trial)}"
+
+
+def junit_document(report: Report) -> str:
+    """One test case for each trial, and one that has an error if there is no verdict."""
+    cases = []
+    for trial in report.trials:
+        told = [line for finding in trial.findings for line in _explained(trial, finding)]
+        standing = _standing(trial)
+        title = f"{trial.title}: {trial.about}"
+        cases.append(junit.Case(title, standing, [outcome(trial), *told] if standing else []))
+    problem = [conclusion(report), *_learned(report)] if report.verdict == "incomplete" else []
+    cases.append(junit.Case("there is a verdict", "error", problem))
+    return junit.suite("test-app", report.seconds, cases)
+
+
+def html_document(report: Report) -> str:
+    title = conclusion(report)
+    body = [
+        f'<header class="{STYLES[report.verdict]}"><h1>{text(title)}</h1>',
+        f'<p class="soft"><code>{text(shlex.join(report.program))}</code></p>',
+        *(f"<p>{text(line)}</p>" for line in _learned(report)),
+        "</header><h2>Trials</h2>",
+        *html_page.table(
+            ("", "trial", "what happens", "outcome"),
+            [(MARKS[_standing(one)], one.title, one.about, outcome(one)) for one in report.trials],
+        ),
+    ]
+    for trial, finding in _findings(report):
+        body.append(f"<h2>{text(trial.title)}: {text(summary(finding))}</h2>")
+        rows = [
+            (label, all_[0] if len(all_) == 1 else all_) for label, all_ in _details(trial, finding)
+        ]
+        body += html_page.table(("", ""), rows)
+    return html_page.page(title, body)

@@ -1,0 +1,228 @@
+"""Gives the program its input, and sees what the program has *confirmed*.
+
+A program confirms a record of a topic when it commits its offset, or accepts it in a share group.
+It confirms an input of `--feed` when that command ends with exit code 0. From then on, nobody will
+offer the input again, so its results must not be lost.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Iterable, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Final
+
+from kcluster.basics.model import TopicPartition, first_names
+from kcluster.client import Producer
+from kcluster.client_core.results import SHARE, Group
+from kcluster.cluster import Cluster
+from kcluster.errors import ApiError, Unhealthy, UsageError
+from kcluster.observe.files.jsonl import Input
+from kcluster.tools.trials.instance import Instance
+from kcluster.tools.trials.plan import InputFile, Plan
+from kcluster.wire.bus.monitoring import ClientConnection
+
+Item = tuple[str, Input]
+"""A record, with its topic."""
+
+SKIPPED: Final = 7
+"""How many offsets lie before the input when it is to begin at other offsets."""
+
+PLACES_NAMED: Final = 4
+RETRY_S: Final = 0.1
+
+
+class _Abort(Exception):
+    """Aborts the transaction of its `with` block."""
+
+
+class TopicFeeder:
+    """Writes the input to topics, and follows the groups that read them."""
+
+    def __init__(self, cluster: Cluster, files: Sequence[InputFile], begun_ms: int) -> None:
+        """Records without a timestamp get the same ones in each run, from `begun_ms` on."""
+        self._cluster = cluster
+        self._begun_ms = begun_ms
+        self._partitions = {file.topic: cluster.topic(file.topic).partitions for file in files}
+        self._firsts: dict[TopicPartition, int] = {}
+        """In each partition, the first offset of the last portion that has a record there."""
+        self._ends: dict[TopicPartition, int] = {}
+        self.groups: list[Group] = []
+
+    def skip_offsets(self) -> None:
+        """Let the input begin at other offsets, which shows the fields that are copies of them."""
+        partitions = self._all()
+        for tp in partitions * SKIPPED:
+            self._cluster.own_producer.send(tp.topic, b"", partition=tp.partition)
+        self._cluster.own_producer.flush()
+        self._cluster.own_admin.delete_records(dict.fromkeys(partitions, SKIPPED))
+
+    def _all(self) -> list[TopicPartition]:
+        return [
+            TopicPartition(topic, index)
+            for topic, count in self._partitions.items()
+            for index in range(count)
+        ]
+
+    def send(self, items: Iterable[Item], *, is_last: bool = False) -> None:
+        written = self._write(self._cluster.own_producer, items)
+        self._firsts |= dict(reversed(written))
+        self._ends |= {tp: offset + 1 for tp, offset in written}
+
+    def send_aborted(self, items: Iterable[Item]) -> None:
+        producer = Producer(cluster=self._cluster.name, transactional_id="kcluster-test-app")
+        with producer, contextlib.suppress(_Abort), producer.transaction():
+            self._write(producer, items)
+            raise _Abort
+
+    def _write(self, producer: Producer, items: Iterable[Item]) -> list[tuple[TopicPartition, int]]:
+        """Returns where the records were written. Raises UsageError when one is refused."""
+        sent = []
+        try:
+            for topic, record in items:
+                partition = record.partition
+                if partition is not None or record.key is None:
+                    chosen = record.number if partition is None else partition
+                    partition = chosen % self._partitions[topic]
+                at_ms = record.timestamp_ms or self._begun_ms + record.number
+                delivery = producer.send(
+                    topic, record.value, record.key, record.headers, partition=partition,
+                    timestamp_ms=at_ms,
+                )  # fmt: skip
+                sent.append(delivery)
+            return [(each.tp, each.offset) for each in map(producer.wait, sent) if each.tp]
+        except ApiError as error:
+            raise UsageError("the input cannot be written", str(error)) from None
+
+    def refresh(self) -> None:
+        """A program may take a new group at each start, so those without members do not count."""
+        groups = self._cluster.own_admin.describe_groups()
+        self.groups = [group for group in groups if group.is_active] or groups
+
+    def why_not_ready(self, clients: dict[int, list[ClientConnection]]) -> str:
+        """Empty when the program reads all partitions. One that begins at the end of the log would
+        not see what is written earlier."""
+        stable = [group for group in self.groups if group.state == "Stable"]
+        assigned = {tp for group in stable for member in group.members for tp in member.partitions}
+        for tp in self._all():
+            if tp not in assigned:
+                others = first_names(sorted({each.topic for each in assigned}), PLACES_NAMED)
+                return f"no group reads {tp}" + (others and f"; the program reads {others}")
+        for topic in self._cluster.own_admin.topics([*self._partitions]):
+            for each in topic.partitions:
+                if not any(topic.name in one.reads_from for one in clients.get(each.leader, ())):
+                    return f"the program does not fetch from {topic.name}-{each.index}"
+        return ""
+
+    @property
+    def is_share_group(self) -> bool:
+        return any(group.type == SHARE for group in self.groups)
+
+    @property
+    def position(self) -> dict[tuple[str, TopicPartition], int]:
+        """The committed offsets, by group and partition. -1 where a member has committed none."""
+        return {
+            (group.group, TopicPartition(each.topic, each.partition)): each.committed or -1
+            for group in self.groups
+            for each in group.partitions
+        }
+
+    @property
+    def position_text(self) -> str:
+        own = [(tp, offset) for (_, tp), offset in self.position.items() if tp in self._ends]
+        places = [f"{tp} at {max(offset, 0)} of {self._ends[tp]}" for tp, offset in own]
+        return first_names(places, PLACES_NAMED) or "nothing"
+
+    def _has_committed(self, least: dict[TopicPartition, int]) -> bool:
+        own = [(tp, offset) for (_, tp), offset in self.position.items() if tp in least]
+        return {tp for tp, _ in own} == least.keys() and all(at >= least[tp] for tp, at in own)
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether all input is committed, and so is what the program has written for itself, as to
+        a repartition topic."""
+        inner = [
+            each.lag
+            for group in self.groups
+            for each in group.partitions
+            if each.topic not in self._partitions and each.committed is not None
+        ]
+        return self._has_committed(self._ends) and not any(inner)
+
+    @property
+    def is_nearly_confirmed(self) -> bool:
+        """Whether some of the last portion is committed in each partition. Some programs never
+        commit the very last records."""
+        return self._has_committed({tp: first + 1 for tp, first in self._firsts.items()})
+
+    def close(self) -> None:
+        """Nothing runs in the background."""
+
+
+class CommandFeeder:
+    """Runs the command of `--feed` for one record after the other, in a thread."""
+
+    groups: Sequence[Group] = ()
+    is_share_group = False
+
+    def __init__(self, plan: Plan, instance: Instance) -> None:
+        self._plan = plan
+        self._instance = instance
+        self._thread = ThreadPoolExecutor(1, "feed")
+        self._queued: list[Future[None]] = []
+        self._is_closed = False
+        self.is_starting = True
+        """Whether the program has just been started."""
+        self.acknowledged: list[Item] = []
+        self.refusal = ""
+        """Why the last input that was not acknowledged has failed."""
+        self.position = 0
+        """How many inputs were offered."""
+
+    def send(self, items: Iterable[Item], *, is_last: bool = False) -> None:
+        for index, item in enumerate(items):
+            self._queued.append(self._thread.submit(self._offer, item, is_last and not index))
+
+    def _offer(self, item: Item, is_after_fault: bool) -> None:
+        """The first input after a start or a fault is offered until it is acknowledged. So a
+        program that never recovers is stuck."""
+        plan, record = self._plan, item[1]
+        is_patient, self.is_starting = is_after_fault or self.is_starting, False
+        key = (record.key or b"").decode(errors="replace").replace("\0", "")
+        while True:
+            try:
+                self._instance.run(
+                    "--feed", plan.feed, plan.timeout, record.value or b"", KCLUSTER_KEY=key
+                )
+            except Unhealthy as error:
+                self.refusal = f"for line {record.number}, {error.what}\n{error.why}".strip()
+                if is_patient and not self._is_closed:
+                    time.sleep(RETRY_S)
+                    continue
+            else:
+                self.acknowledged.append(item)
+            self.position += 1
+            return
+
+    def refresh(self) -> None:
+        """The thread keeps the position."""
+
+    def why_not_ready(self, clients: dict[int, list[ClientConnection]]) -> str:
+        return ""
+
+    @property
+    def position_text(self) -> str:
+        return f"{len(self.acknowledged)} of {len(self._queued)} inputs"
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether all inputs were offered."""
+        return not self._queued or self._queued[-1].done()
+
+    is_nearly_confirmed = is_confirmed
+
+    def close(self) -> None:
+        """The command that still runs ends with the programs."""
+        self._is_closed = True
+        self._thread.shutdown(wait=False, cancel_futures=True)

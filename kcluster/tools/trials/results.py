@@ -1,0 +1,331 @@
+"""Compares the results of a trial with those of the runs without faults, the *references*.
+
+A result is a record of an output topic, or a line that the command of `--state` prints. It is
+divided into fields: `key`, `header NAME`, and `value.a.b[0]` for each part of a JSON value. A field
+whose values differ between the references, such as a time or a uuid, is left out of the comparison.
+
+A program that aggregates writes other intermediate values when its input comes in other portions,
+as it does in the references. Only the last value of each key is compared then.
+"""
+
+from __future__ import annotations
+
+import enum
+import json
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from typing import Final
+
+import msgspec
+
+from kcluster.basics.model import first_names
+from kcluster.errors import Unhealthy
+
+EXAMPLES_MAX: Final = 3
+EXAMPLE_CHARACTERS: Final = 80
+FIELDS_NAMED: Final = 8
+FIELDS_CONTRASTED: Final = 2
+
+DISTINCT: Final = 0.9
+"""From this share of distinct results on, they count as telling their inputs apart."""
+
+INTERMEDIATE: Final = 0.15
+"""In an aggregation, at least this share of the results differs between the references."""
+
+_SEPARATOR: Final = re.compile(r"[\t|,;]")
+"""Divides a value that is not JSON, such as a row that a database client prints."""
+
+Mark = frozenset[tuple[str, str]]
+"""The fields of a result that are compared, with their values."""
+
+
+class Kind(enum.StrEnum):
+    """What a trial can find, the worst first."""
+
+    LOST = "lost"
+    ABORTED = "aborted-processed"
+    WRONG_TOTALS = "wrong-totals"
+    DUPLICATES = "duplicates"
+    REORDERED = "reordered"
+    STALE = "stale"
+    DEAD_LETTERS = "dead-letters"
+    STUCK = "stuck"
+    CRASH_LOOP = "crash-loop"
+
+
+class Result(msgspec.Struct, frozen=True):
+    partition: int
+    key: str | None
+    value: str | None
+    fields: dict[str, str]
+
+    @classmethod
+    def of(
+        cls, partition: int, key: str | None, value: str | None, headers: Mapping[str, str]
+    ) -> Result:
+        fields = {f"header {name}": text for name, text in headers.items()}
+        try:
+            fields |= _flat("value", json.loads(value or "null"))
+        except (ValueError, RecursionError):
+            fields |= _flat("value", _SEPARATOR.split(value or ""))
+        return cls(partition, key, value, fields if key is None else fields | {"key": key})
+
+    @property
+    def text(self) -> str:
+        return _cut(("" if self.key is None else f"{self.key}: ") + (self.value or "null"))
+
+
+def _cut(text: str) -> str:
+    return text if len(text) <= EXAMPLE_CHARACTERS else f"{text[:EXAMPLE_CHARACTERS]}..."
+
+
+def _flat(path: str, value: object) -> Iterator[tuple[str, str]]:
+    if isinstance(value, dict) and value:
+        for name, inner in value.items():
+            yield from _flat(f"{path}.{name}".encode(errors="backslashreplace").decode(), inner)
+    elif isinstance(value, list) and value:
+        for index, inner in enumerate(value):
+            yield from _flat(f"{path}[{index}]", inner)
+    else:
+        yield path, repr(value)
+
+
+class Difference(msgspec.Struct, frozen=True):
+    kind: Kind
+    output: str
+    count: int
+    examples: list[str]
+
+
+class Output(msgspec.Struct, frozen=True):
+    """The results that an output has without faults, and how others are compared with them."""
+
+    name: str
+    results: list[Result]
+    stable: frozenset[str]
+    """The fields that are compared."""
+    varying: list[str]
+    by_last_value: bool
+    has_order: bool = False
+    """Whether the order of the results of each key is compared."""
+
+    def mark(self, result: Result) -> Mark:
+        return frozenset(item for item in result.fields.items() if item[0] in self.stable)
+
+    def marks(self, results: Iterable[Result]) -> Counter[Mark]:
+        return Counter(map(self.mark, results))
+
+    def sequences(self, results: Iterable[Result]) -> dict[str | None, list[Mark]]:
+        return {key: [*map(self.mark, own)] for key, own in _by_key(results).items()}
+
+    def contrast(self, one: Result, word: str, other: Result) -> str:
+        """Two results with the same key, in the first fields in which they differ."""
+        fields = [*dict.fromkeys([*one.fields, *other.fields])]
+        differing = [
+            each
+            for each in fields
+            if each in self.stable and one.fields.get(each) != other.fields.get(each)
+        ]
+
+        def shown(result: Result) -> str:
+            values = (f"{each}={result.fields.get(each)}" for each in differing[:FIELDS_CONTRASTED])
+            return _cut(", ".join(values) or result.value or "null")
+
+        return (
+            "" if one.key is None else f"{_cut(one.key)}: "
+        ) + f"{shown(one)} {word} {shown(other)}"
+
+    @property
+    def is_distinct(self) -> bool:
+        """Whether a lost result cannot hide behind the duplicate of another one."""
+        return len(self.marks(self.results)) >= DISTINCT * len(self.results)
+
+
+# --- learning from the references -----------------------------------------------------------
+
+
+def learn(
+    name: str,
+    references: Sequence[list[Result]],
+    *,
+    by_last_value: bool,
+    may_have_order: bool,
+    ignored: Set[str] = frozenset(),
+) -> Output:
+    """Raises Unhealthy when the references differ so much that nothing is left to compare. The
+    `ignored` fields count as varying."""
+    ignored = ignored & {field for result in references[0] for field in result.fields}
+    whole = _output(name, references, _varying(references) | ignored)
+    if not _agree(whole, references):
+        # A counter of the process has the same values in each run, but with other keys.
+        keyed = _output(name, references, _varying(references, with_keys=True) | ignored)
+        whole = keyed if keyed.is_distinct and _agree(keyed, references) else whole
+    agree = _agree(whole, references)
+    has_keys = all(map(_has_keys, references))
+    if has_keys and (by_last_value or not (agree and (whole.is_distinct or not whole.varying))):
+        lasts = [_last_values(results) for results in references]
+        last = _output(name, lasts, _varying(lasts, with_keys=True) | ignored, by_last_value=True)
+        if _agree(last, lasts) and (by_last_value or _aggregates(last, references)):
+            return last
+    if by_last_value and not has_keys:
+        why = "some of its records have no key, or one key is in two partitions"
+        raise Unhealthy(f"{name} has no last value for each key", why)
+    if agree and not by_last_value:
+        orders = [whole.sequences(results) for results in references]
+        has_order = has_keys and may_have_order and all(each == orders[0] for each in orders)
+        return msgspec.structs.replace(whole, has_order=has_order)
+    counts = sorted({len(results) for results in references})
+    reasons = [f"it had {' and '.join(map(str, counts))} results"] if len(counts) > 1 else []
+    if whole.varying:
+        reasons.append(f"these fields differ: {first_names(whole.varying, FIELDS_NAMED)}")
+    raise Unhealthy(
+        f"the results in {name} differ from run to run without any fault",
+        "; ".join(reasons) or "the same values are combined in other ways",
+        "--settle 30s if results come late, --last-value TOPIC if they are totals, or --results"
+        " TOPIC to compare only that topic",
+    )
+
+
+def _aggregates(last: Output, references: Sequence[list[Result]]) -> bool:
+    """Whether many results differ before the last ones, in the fields in which these agree. If only
+    a few do, the program may just drop records."""
+    first, second = (last.marks(results) for results in references[:2])
+    differing = (first - second).total() + (second - first).total()
+    return differing >= INTERMEDIATE * (first.total() + second.total())
+
+
+def _output(
+    name: str, runs: Sequence[list[Result]], varying: set[str], *, by_last_value: bool = False
+) -> Output:
+    fields = {field for result in runs[0] for field in result.fields}
+    return Output(name, runs[0], frozenset(fields - varying), sorted(varying), by_last_value)
+
+
+def _agree(output: Output, runs: Sequence[list[Result]]) -> bool:
+    """Whether the runs have the same results, and their values say something without the fields
+    that vary."""
+    marks = output.marks(output.results)
+    values = {frozenset(item for item in mark if item[0].startswith("value")) for mark in marks}
+    is_empty = len(values) == 1 and any(field.startswith("value") for field in output.varying)
+    return not is_empty and all(output.marks(results) == marks for results in runs)
+
+
+def _varying(runs: Sequence[list[Result]], *, with_keys: bool = False) -> set[str]:
+    """The fields that do not have the same values in all runs, in any order."""
+    first, *others = (
+        Counter((*item, with_keys and each.key) for each in results for item in each.fields.items())
+        for results in runs
+    )
+    return {field for other in others for field, *_ in (first - other) + (other - first)}
+
+
+def _by_key(results: Iterable[Result]) -> dict[str | None, list[Result]]:
+    found: dict[str | None, list[Result]] = {}
+    for result in results:
+        found.setdefault(result.key, []).append(result)
+    return found
+
+
+def _has_keys(results: list[Result]) -> bool:
+    """Whether each result has a key, and each key lies in one partition."""
+    places = {(result.key, result.partition) for result in results}
+    return len({key for key, _ in places} - {None}) == len(places)
+
+
+def _last_values(results: Iterable[Result]) -> list[Result]:
+    return [own[-1] for own in _by_key(results).values()]
+
+
+# --- comparing ------------------------------------------------------------------------------
+
+
+def compare(
+    output: Output, results: list[Result], demanded: list[Result] | None = None
+) -> list[Difference]:
+    """How the results of a trial differ. `demanded` has the results that must be there, if not all
+    of the references must."""
+    examples: dict[Kind, list[str]] = {kind: [] for kind in Kind}
+    if output.by_last_value:
+        found = _compare_last_values(output, results, demanded)
+    else:
+        found = _compare_records(output, results, demanded)
+    for kind, text in found:
+        examples[kind].append(text)
+    return [
+        Difference(kind, output.name, len(texts), texts[:EXAMPLES_MAX])
+        for kind, texts in examples.items()
+        if texts
+    ]
+
+
+def has_new_values(output: Output, results: list[Result]) -> bool:
+    """Whether a result has values that the references lack. A further reference may show that they
+    vary without a fault, as a time does that counts minutes."""
+    compared = _last_values(results) if output.by_last_value else results
+    return not output.marks(compared).keys() <= output.marks(output.results).keys()
+
+
+def _compare_last_values(
+    output: Output, results: list[Result], demanded: list[Result] | None
+) -> Iterator[tuple[Kind, str]]:
+    by_key = _by_key(results)
+    for wanted in output.results if demanded is None else _last_values(demanded):
+        if wanted.key not in by_key:
+            yield Kind.LOST, wanted.text
+        # An input that was not acknowledged may count in the totals, or not.
+        elif demanded is None and output.mark(last := by_key[wanted.key][-1]) != output.mark(
+            wanted
+        ):
+            yield Kind.WRONG_TOTALS, output.contrast(last, "in place of", wanted)
+
+
+def _compare_records(
+    output: Output, results: list[Result], demanded: list[Result] | None
+) -> Iterator[tuple[Kind, str]]:
+    known = output.marks(output.results)
+    missing = _beyond(output, output.results if demanded is None else demanded, results)
+    surplus = _beyond(output, results, output.results)
+    has_keys = "key" in output.stable
+    new: dict[str | None, list[Result]] = {}
+    for result in reversed(surplus):
+        if output.mark(result) not in known:
+            new.setdefault(result.key if has_keys else None, []).append(result)
+    # A new value in place of a missing one with the same key is a wrong value, and no loss.
+    for wanted in missing:
+        if others := new.get(wanted.key if has_keys else None):
+            yield Kind.WRONG_TOTALS, output.contrast(others.pop(), "in place of", wanted)
+        else:
+            yield Kind.LOST, wanted.text
+    repeated = [result for result in surplus if output.mark(result) in known]
+    for result in [*repeated, *(result for others in new.values() for result in others)]:
+        yield Kind.DUPLICATES, result.text
+    if output.has_order and demanded is None and _has_keys(results):
+        changed = {result.key for result in missing} | new.keys()
+        by_key = _by_key(results)
+        for key, expected in _by_key(output.results).items():
+            if key not in changed:
+                yield from _compare_order(output, expected, by_key[key])
+
+
+def _beyond(output: Output, results: list[Result], others: list[Result]) -> list[Result]:
+    """The results that are left when each of `others` has removed an equal one."""
+    counts, left = output.marks(others), []
+    for result in results:
+        counts[mark := output.mark(result)] -= 1
+        if counts[mark] < 0:
+            left.append(result)
+    return left
+
+
+def _compare_order(
+    output: Output, expected: list[Result], results: list[Result]
+) -> Iterator[tuple[Kind, str]]:
+    """After a refused batch, a right program may write later results first, and then all again. So
+    a key is in order if its expected results are among those that it has, in their order."""
+    rest = map(output.mark, results)
+    late = next((index for index, each in enumerate(expected) if output.mark(each) not in rest), 0)
+    if late:
+        yield Kind.REORDERED, output.contrast(expected[late], "came before", expected[late - 1])
+    elif output.mark(results[-1]) != output.mark(expected[-1]):
+        yield Kind.STALE, output.contrast(results[-1], "came after", expected[-1])

@@ -1,0 +1,61 @@
+"""Encodes the input and decodes the results with a cluster's schema registry, if it has one."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING
+
+from kcluster.errors import UsageError
+from kcluster.registry.client import local_registry
+from kcluster.registry.schema_records import record_encoder
+from kcluster.registry.values import Undecodable, Values
+from kcluster.tools.trials.results import Result
+
+if TYPE_CHECKING:
+    from kcluster.client import ConsumerRecord
+    from kcluster.cluster import Cluster
+    from kcluster.tools.trials.feeders import Item
+    from kcluster.tools.trials.plan import InputFile
+
+
+class Schemas:
+    def __init__(self, cluster: Cluster) -> None:
+        self._client = local_registry(cluster.name)
+        self._values = self._client and Values(self._client, is_patient=True)
+
+    def close(self) -> None:
+        if self._client is not None:
+            self._client.close()
+
+    def encoded(self, file: InputFile) -> list[Item]:
+        """The records of a file. Keys and values are encoded if the registry has the subject
+        TOPIC-key or TOPIC-value. Raises UsageError when one does not fit its schema."""
+        records = file.records
+        if self._client is not None:
+            known = self._client.subjects()
+            subjects = {part: f"{file.topic}-{part}" for part in ("key", "value")}
+            schemas = {part: (name, None) for part, name in subjects.items() if name in known}
+            encode = record_encoder(self._client, file.topic, schemas, lambda note: None)
+            try:
+                records = [*map(encode, records)]
+            except UsageError as error:
+                raise error.reworded(f"{file.path}: {error.what}") from None
+        return [(file.topic, record) for record in records]
+
+    def result(self, record: ConsumerRecord) -> Result:
+        headers = {name: _text(value) or "" for name, value in record.headers}
+        key, value = self._decoded(record, is_key=True), self._decoded(record, is_key=False)
+        return Result.of(record.partition, key, value, headers)
+
+    def _decoded(self, record: ConsumerRecord, *, is_key: bool) -> str | None:
+        content = record.key if is_key else record.value
+        with contextlib.suppress(Undecodable):
+            if self._values and (
+                found := self._values.decode(content, record.headers, is_key=is_key)
+            ):
+                content = found.json()
+        return _text(content)
+
+
+def _text(content: bytes | None) -> str | None:
+    return None if content is None else content.decode(errors="backslashreplace")

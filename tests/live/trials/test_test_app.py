@@ -1,0 +1,199 @@
+"""`kcluster test-app` with real programs on real clusters."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import psutil
+import pytest
+
+from kcluster.basics import interpreter
+from kcluster.tools.learn.commands import BILLING
+from tests.support.commands import kcluster
+from tests.support.live import tried_programs
+from tests.support.pages import ROOT
+
+pytestmark = [pytest.mark.live, pytest.mark.timeout(240)]
+
+EXAMPLE = ROOT / "examples" / "shipping"
+WAIT_S = 60
+ORDERS = [f"order-{number}" for number in range(20)]
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path: Path, live_home: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """A working directory with the file `orders`, and a TMPDIR that has to end up empty."""
+    kcluster("version")  # The server of the commands outlives the test, and so does its directory.
+    monkeypatch.chdir(tmp_path)
+    Path("orders").write_text("\n".join(ORDERS))
+    with tempfile.TemporaryDirectory() as temporary:
+        monkeypatch.setenv("TMPDIR", temporary)
+        yield
+        until_none(lambda: [*Path(temporary).iterdir()])
+
+
+def until_none(found: Callable[[], object]) -> None:
+    deadline = time.monotonic() + WAIT_S
+    while left := found():
+        assert time.monotonic() < deadline, left
+        time.sleep(0.05)
+
+
+def verdict(code: int, options: str, *program: str) -> dict[str, Any]:
+    """The JSON output of a command that has to end with this exit code."""
+    words = ["test-app", "--brokers", "1", "-o", "json", *shlex.split(options), "--", *program]
+    done = kcluster(*words, timeout_s=200)
+    assert done.returncode == code, done.stdout + done.stderr
+    return json.loads(done.stdout)
+
+
+def losses(report: dict[str, Any]) -> list[dict[str, Any]]:
+    return [one for each in report["trials"] for one in each["findings"] if one["kind"] == "lost"]
+
+
+def small_program(*arguments: str) -> list[str]:
+    return [sys.executable, "-P", tried_programs.__file__, *arguments]
+
+
+@pytest.mark.parametrize(("program", "code"), [("shipping.py", 11), ("shipping_fixed.py", 0)])
+def test_the_example_loses_records_and_its_fix_does_not(
+    program: str, code: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(EXAMPLE)
+    report = verdict(code, "-i orders=orders.jsonl --trial hold-one", sys.executable, program)
+    [output] = report["outputs"]
+    assert (output["name"], output["results"]) == ("shipments", 100)
+    assert output["varying"] == ["value.parcel"]
+    cures = [each["cure"].partition(";")[0] for each in losses(report)]
+    assert cures == (["set enable.auto.commit=false"] if code else [])
+
+
+@pytest.mark.long
+def test_the_tests_of_the_example_pass() -> None:
+    """They run all ten trials."""
+    line = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "--timeout=200", str(EXAMPLE)]
+    done = subprocess.run(line, capture_output=True, text=True, check=False)
+    assert "2 passed" in done.stdout, done.stdout
+
+
+def test_a_program_that_ends_at_once_gets_no_verdict_and_its_output_is_shown() -> None:
+    options = ["-i", "orders=orders", "--brokers", "1", "--jobs", "1"]
+    done = kcluster("test-app", *options, "--", "sh", "-c", "echo no license >&2; exit 3")
+    assert done.returncode == 10
+    assert "no verdict: the program ended with exit code 3" in done.stdout
+    assert "no license" in done.stdout
+
+
+SPAWNS = """
+import os, signal, sys
+signal.signal(signal.SIGTERM, signal.SIG_IGN)
+open("state", "w").close()
+if os.fork() == 0:  # a daemon, whose parent has ended
+    os.setsid()
+    if os.fork():
+        os._exit(0)
+elif os.fork() == 0:  # a child without the environment
+    os.execve("/bin/sh", ["sh", "-c", 'echo $$ >> "$0"; exec /bin/sleep 600', sys.argv[1]], {})
+with open(sys.argv[1], "a") as pids:
+    print(os.getpid(), file=pids)
+signal.pause()
+"""
+"""A program of three processes, each of which adds its pid to a file."""
+
+
+def is_running(process: psutil.Process) -> bool:
+    try:
+        return process.is_running() and process.status() != psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
+        return False
+
+
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM], ids=lambda each: each.name)
+def test_no_process_and_no_directory_outlives_the_command(number: int, tmp_path: Path) -> None:
+    pids = tmp_path / "pids"
+    pids.touch()
+    options = ["-i", "orders=orders", "--brokers", "1", "--jobs", "1"]
+    line = ["test-app", *options, "--", sys.executable, "-IS", "-c", SPAWNS, str(pids)]
+    processes: list[psutil.Process] = []
+    with subprocess.Popen(interpreter.command("kcluster.cli.main", *line)) as command:
+        try:
+            until_none(lambda: 3 - len(pids.read_text().split()))
+            processes += [psutil.Process(int(pid)) for pid in pids.read_text().split()]
+            processes += psutil.Process(command.pid).children(recursive=True)
+            assert any(Path(os.environ["TMPDIR"]).iterdir())
+            command.send_signal(number)
+            assert command.wait(WAIT_S) not in (0, 10, 11)
+            until_none(lambda: [*filter(is_running, processes)])
+        finally:
+            command.kill()
+            for process in filter(is_running, processes):
+                process.kill()
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["orders", "pids"]
+
+
+@pytest.mark.long
+def test_options_come_from_kcluster_toml_and_a_kept_cluster_has_the_loss() -> None:
+    Path("kcluster.toml").write_text(
+        '[test-app]\ninput = ["orders=orders"]\ntrial = ["hold-one"]\ntopic = ["invoices:3"]\n'
+    )
+    report = verdict(11, "--keep", *interpreter.command(BILLING, "commit-first"))
+    [trial], [lost] = report["trials"], losses(report)
+    name = trial["cluster"]
+    try:
+        printed = kcluster("consume", "invoices", "-c", name, "--from=start", "--exit", "-ojsonl")
+        records = [*map(json.loads, printed.stdout.splitlines())]
+        assert len({each["key"] for each in records}) == len(ORDERS) - lost["count"]
+        assert max(each["partition"] for each in records) == 2
+        assert Path(os.environ["KCLUSTER_HOME"], name, "logs", "program-1.log").exists()
+    finally:
+        kcluster("down", "-c", name)
+        assert kcluster("purge", "-c", name, "--confirm", name).returncode == 0
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("moment", "code"), [("early", 11), ("late", 0)])
+def test_results_in_a_database_are_read_with_a_command(moment: str, code: int) -> None:
+    options = "-i orders=orders --state 'cat rows' --trial hold-one --trial refuse"
+    report = verdict(code, options, *small_program("sink", moment))
+    assert [(each["name"], each["results"]) for each in report["outputs"]] == [("the state", 20)]
+    assert report["trials"][1]["outcome"] == "not-applicable"
+    assert bool(losses(report)) == bool(code)
+    assert not Path("rows").exists()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("moment", "code"), [("early", 11), ("late", 0)])
+def test_the_writes_to_each_output_topic_are_held(moment: str, code: int) -> None:
+    report = verdict(code, "-i orders=orders --trial hold-one", *small_program("fork", moment))
+    assert [each["topic"] for each in report["trials"]] == ["out", "sample"]
+    assert {each["output"] for each in losses(report)} == ({"sample"} if code else set())
+
+
+@pytest.mark.long
+def test_a_database_that_all_runs_share_needs_a_reset() -> None:
+    """The rows of another run would hide a loss."""
+    Path("rows").touch()
+    options = "-i orders=orders --state 'sort -u rows' --trial hold-one"
+    report = verdict(10, f"{options} --jobs 1", *small_program("sink", "early"))
+    assert "--reset" in report["hint"]
+    assert losses(verdict(11, f"{options} --reset ': > rows'", *small_program("sink", "early")))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("moment", "code"), [("early", 11), ("late", 0)])
+def test_only_inputs_that_the_program_has_acknowledged_are_demanded(moment: str, code: int) -> None:
+    feed = shlex.quote(shlex.join([sys.executable, "-IS", tried_programs.__file__, "feed"]))
+    report = verdict(
+        code, f"-i orders --feed {feed} --trial hold-one", *small_program("api", moment)
+    )
+    assert [each["count"] for each in losses(report)] == ([1] if code else [])

@@ -1,0 +1,143 @@
+"""The verdict of `kcluster test-app` as text, JSON, JUnit XML and HTML."""
+
+from __future__ import annotations
+
+import json
+from html.parser import HTMLParser
+from xml.etree import ElementTree
+
+import pytest
+
+import kcluster
+from kcluster.errors import Unhealthy, UsageError
+from kcluster.tools.trials.results import Difference, Kind, Result
+from kcluster.tools.trials.trials import NotProvoked
+from tests.support.trials import COUNT, Scripted, results
+
+MARKUP = '<script>&"]]>'
+ODD = f"{MARKUP}\x1b[2J\x07\0\r\n\x9b\u202e\uffff"
+"""Markup, and characters that a terminal obeys or that XML forbids."""
+
+
+def with_each_outcome(app: Scripted) -> None:
+    app.leaves("hold-one", results(range(2, COUNT)))
+    app.leaves("no-commit", results([0, *range(COUNT)]))
+    app.raises("overtake", NotProvoked("it wrote nothing"))
+    app.raises("leader", NotProvoked("it wrote nothing"))
+
+
+def with_odd_text(app: Scripted, place: str) -> None:
+    """Let the program have `ODD` in its records and field names, or in what it prints."""
+    if place == "records":
+        app.references = [[Result.of(0, ODD, ODD, {ODD: run}), *results()] for run in "abc"]
+        app.leaves("hold-one", results())
+    elif place == "crash":
+        app.leaves("garbage", [], unfinished=Difference(Kind.CRASH_LOOP, "", 0, [ODD]))
+    else:
+        app.references = [Unhealthy("the program does not read", f"it printed:\n{ODD}")] * 2
+
+
+def is_plain(text: str) -> bool:
+    return text.replace("\n", "").isprintable()
+
+
+def test_the_text_explains_what_fails_first_and_has_a_line_for_each_trial(app: Scripted) -> None:
+    with_each_outcome(app)
+    lines = [" ".join(line.split()) for line in app.command()[1].splitlines()]
+    begin = lines.index("hold-one: lost: 2 in out")
+    assert lines[begin + 1 : begin + 4] == [
+        'such as k0: {"id": 0}',
+        'k1: {"id": 1}',
+        "course 1.0 s it is killed",
+    ]
+    assert lines[begin + 4].startswith("cause offsets are committed while")
+    assert lines[begin + 5].startswith("cure set enable.auto.commit=false")
+    assert lines.index("warning from no-commit: duplicates: 1 in out") > begin
+    assert "".join(line[0] for line in lines[-11:-1]) == "✗!✓✓✓-?✓✓✓"
+    assert lines[-1] == "at-least-once failed in hold-one: lost"
+
+
+@pytest.mark.parametrize(("form", "count"), [("table", 1), ("wide", 2)])
+def test_only_the_wide_text_explains_a_cause_twice(app: Scripted, form: str, count: int) -> None:
+    for trial in ("hold-one", "zombie"):
+        app.leaves(trial, results(range(2, COUNT)))
+    assert app.command("-o", form)[1].count("  cure ") == count
+
+
+def test_the_text_says_what_was_not_compared(app: Scripted) -> None:
+    app.references = [results([*range(COUNT)] * 2, at=run) for run in range(3)]
+    printed = app.command()[1]
+    assert "without the fields that vary: value.at" in printed
+    assert "a duplicate can hide a loss" in printed
+
+
+def test_junit_has_a_case_for_each_trial(app: Scripted) -> None:
+    with_each_outcome(app)
+    code, printed, _ = app.command("-o", "junit")
+    [suite] = ElementTree.fromstring(printed)
+    counts = [suite.get(name) for name in ("tests", "failures", "errors", "skipped")]
+    assert (code, counts) == (11, ["11", "1", "1", "1"])
+    assert {case.attrib["name"].partition(":")[0]: case[0].tag for case in suite if len(case)} == {
+        "hold-one": "failure", "no-commit": "system-out", "leader": "skipped", "overtake": "error",
+    }  # fmt: skip
+    assert "enable.auto.commit=false" in suite.findtext("*/failure", "")
+
+
+def test_junit_is_green_only_with_a_verdict(app: Scripted) -> None:
+    root = ElementTree.fromstring(app.command("-o", "junit")[1])
+    assert (root.get("failures"), root.get("errors")) == ("0", "0")
+    app.references = [[], []]
+    root = ElementTree.fromstring(app.command("-o", "junit")[1])
+    assert "no results" in root.findtext(".//error", "")
+
+
+@pytest.mark.parametrize("place", ["records", "crash", "start"])
+class TestTheTextOfAProgramStaysText:
+    @pytest.mark.parametrize("form", ["table", "wide"])
+    def test_in_the_terminal(self, app: Scripted, place: str, form: str) -> None:
+        with_odd_text(app, place)
+        _, printed, notes = app.command("-o", form)
+        assert MARKUP in printed and is_plain(printed + notes)
+
+    def test_in_json(self, app: Scripted, place: str) -> None:
+        with_odd_text(app, place)
+        _, printed, notes = app.command("-o", "json", program=ODD)
+        assert json.loads(printed)["program"][-1] == ODD
+        assert "\x1b" not in printed and not notes
+
+    def test_in_junit(self, app: Scripted, place: str) -> None:
+        with_odd_text(app, place)
+        root = ElementTree.fromstring(app.command("-o", "junit")[1])
+        text = "".join(root.itertext())
+        assert MARKUP in text and is_plain(text)
+        assert root.find(".//script") is None
+
+    def test_in_html(self, app: Scripted, place: str) -> None:
+        with_odd_text(app, place)
+        tags, texts = [], []
+        parser = HTMLParser()
+        parser.handle_starttag = lambda tag, attrs: tags.append(tag)
+        parser.handle_data = texts.append
+        parser.feed(app.command("-o", "html", program=ODD)[1])
+        assert "script" not in tags
+        assert sum(MARKUP in text for text in texts) >= 2 and is_plain("".join(texts))
+
+    def test_in_the_error_of_run_trials(self, app: Scripted, place: str) -> None:
+        with_odd_text(app, place)
+        with pytest.raises(UsageError) as error:
+            kcluster.run_trials(["app"], {"in": "in.jsonl"}, strict=True)
+        assert MARKUP in error.value.why and is_plain(error.value.why)
+
+
+@pytest.mark.parametrize(
+    "form",
+    [
+        "table",
+        "junit",
+        "html",
+        "json",
+    ],
+)
+def test_half_a_character_in_the_name_of_a_field_can_be_printed(app: Scripted, form: str) -> None:
+    app.references = [results(**{"\ud83d": run}) for run in range(3)]
+    assert app.command("-o", form)[0] == 0

@@ -1,0 +1,264 @@
+"""The verdict of `kcluster test-app` and its exit code, for what the trials have left."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import kcluster
+from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY, CheckFailed, InvalidInput, Unhealthy
+from kcluster.tools.trials.results import Difference, Kind
+from kcluster.tools.trials.run import ProgramEnded
+from kcluster.tools.trials.trials import TRIALS, NotProvoked
+from tests.support.trials import COUNT, Scripted, results
+
+ALL = range(COUNT)
+MISSED = NotProvoked("the program wrote nothing in time")
+
+FINDINGS: dict[Kind, tuple[str, list[int], dict[str, Any]]] = {
+    Kind.LOST: ("hold-one", [*ALL[1:]], {}),
+    Kind.ABORTED: ("aborted", [0, *ALL], {}),
+    Kind.WRONG_TOTALS: ("no-commit", [400, *ALL[1:]], {}),
+    Kind.DUPLICATES: ("no-commit", [0, *ALL], {}),
+    Kind.REORDERED: ("overtake", [4, 0, 1, 2, 3, *ALL[5:]], {}),
+    Kind.STALE: ("zombie", [*ALL, 0], {}),
+    Kind.DEAD_LETTERS: ("refuse", [*ALL[2:]], {"diverted": 2}),
+    Kind.STUCK: ("refuse", [], {"unfinished": Difference(Kind.STUCK, "", 0, [])}),
+    Kind.CRASH_LOOP: ("garbage", [], {"unfinished": Difference(Kind.CRASH_LOOP, "", 0, [])}),
+}
+"""For each kind: a trial that finds it, the results that it leaves, and other fields of `Tried`."""
+
+
+def finds(app: Scripted, kind: Kind) -> str:
+    trial, numbers, fields = FINDINGS[kind]
+    app.leaves(trial, results(numbers), **fields)
+    return trial
+
+
+def of_trial(report: dict[str, Any], name: str) -> dict[str, Any]:
+    return next(each for each in report["trials"] if each["name"] == name)
+
+
+def kinds(report: dict[str, Any], name: str) -> dict[str, bool]:
+    """Whether each finding of the trial fails."""
+    return {each["kind"]: each["fails"] for each in of_trial(report, name)["findings"]}
+
+
+def test_a_program_with_the_same_results_passes_all_ten_trials(app: Scripted) -> None:
+    code, printed, notes = app.command("--expect", "exactly-once", "--strict")
+    assert (code, printed.splitlines()[-1]) == (0, "exactly-once held in 10 trials")
+    assert sorted(app.started) == sorted(["reference", "reference", *TRIALS])
+    assert all(f"{name}: same" in notes for name in TRIALS)
+
+
+@pytest.mark.parametrize("kind", Kind)
+def test_each_expectation_is_broken_by_its_own_findings(app: Scripted, kind: Kind) -> None:
+    exactly_once = (Kind.LOST, Kind.DUPLICATES, Kind.WRONG_TOTALS, Kind.ABORTED)
+    for options, fails in (
+        ((), kind is Kind.LOST),
+        (("--expect", "exactly-once"), kind in exactly_once),
+        (("--strict",), True),
+    ):
+        trial = finds(app, kind)
+        code, report = app.report(*options)
+        assert kinds(report, trial)[kind] is fails
+        is_broken = any(kinds(report, trial).values())
+        assert (code, report["verdict"]) == ((11, "broken") if is_broken else (0, "ok"))
+
+
+# --- trials that were not provoked ----------------------------------------------------------
+
+
+@pytest.mark.parametrize("name", TRIALS)
+def test_a_trial_that_was_not_provoked_never_passes(app: Scripted, name: str) -> None:
+    app.acks = 1
+    app.raises(name, MISSED)
+    code, printed, _ = app.command()
+    assert code == EXIT_UNHEALTHY == 10
+    assert "not provoked: the program wrote nothing in time" in printed
+    assert printed.splitlines()[-1] == f"no verdict: {name} could not be provoked"
+
+
+def test_a_trial_has_a_second_try(app: Scripted) -> None:
+    app.raises("hold-one", MISSED, times=1)
+    code, report = app.report()
+    assert (code, of_trial(report, "hold-one")["outcome"]) == (0, "same")
+    assert app.started.count("hold-one") == 2
+
+
+def test_a_program_that_ends_before_the_fault_has_not_passed_the_trial(app: Scripted) -> None:
+    app.raises("refuse", ProgramEnded("the program ended with exit code 1 without a fault"))
+    code, report = app.report()
+    assert (code, of_trial(report, "refuse")["outcome"]) == (10, "not-provoked")
+
+
+def test_the_verdict_does_without_leader_if_the_program_has_acks_all(app: Scripted) -> None:
+    app.raises("leader", MISSED)
+    code, printed, _ = app.command()
+    assert (code, printed.splitlines()[-1]) == (0, "at-least-once held in 9 trials")
+    app.raises("leader", MISSED)
+    assert app.command("--trial", "leader")[0] == 10
+
+
+@pytest.mark.parametrize(("kind", "code"), [(Kind.DUPLICATES, 0), (Kind.REORDERED, 10)])
+def test_the_verdict_does_without_a_trial_whose_finding_another_one_has(
+    app: Scripted, kind: Kind, code: int
+) -> None:
+    finds(app, kind)
+    app.raises("lost-answer", MISSED)
+    assert app.command()[0] == code
+
+
+@pytest.mark.parametrize("name", ["hold-one", "no-commit"])
+def test_the_verdict_always_needs_two_trials(app: Scripted, name: str) -> None:
+    app.leaves("lost-answer", results([0, *ALL]))
+    app.raises(name, MISSED)
+    assert app.command()[0] == 10
+
+
+def test_a_loss_counts_although_another_trial_was_not_provoked(app: Scripted) -> None:
+    finds(app, Kind.LOST)
+    app.raises("no-commit", MISSED)
+    assert app.command()[0] == EXIT_CHECK_FAILED == 11
+
+
+def test_a_trial_that_does_not_apply_is_not_run_and_is_no_verdict_alone(app: Scripted) -> None:
+    Path("in.jsonl").write_text("text\n" * COUNT)
+    code, report = app.report()
+    assert (code, of_trial(report, "garbage")["outcome"]) == (0, "not-applicable")
+    assert "garbage" not in app.started
+    assert app.command("--trial", "garbage")[0] == 10
+
+
+def test_nothing_has_held_if_the_results_of_no_trial_were_compared(app: Scripted) -> None:
+    app.leaves("hold-one", [], unfinished=Difference(Kind.STUCK, "", 0, []))
+    assert "held" not in app.command("--trial", "hold-one")[1]
+
+
+# --- what is no finding ---------------------------------------------------------------------
+
+
+def test_the_malformed_record_may_have_one_result_and_must_take_no_other(app: Scripted) -> None:
+    app.leaves("garbage", results([*ALL[:10], -1, *ALL[10:]]))
+    assert app.command("--strict")[0] == 0
+    app.leaves("garbage", results([*ALL[:10], -1, *ALL[11:]]))
+    assert kinds(app.report()[1], "garbage") == {"lost": True}
+
+
+def test_the_dead_letter_of_the_malformed_record_excuses_no_loss(app: Scripted) -> None:
+    app.leaves("garbage", results(ALL[1:]), diverted=1)
+    app.leaves("refuse", results(ALL[3:]), diverted=2)
+    _, report = app.report()
+    assert kinds(report, "garbage") == kinds(report, "refuse") == {"lost": True}
+
+
+@pytest.mark.parametrize("name", ["zombie", "garbage"])
+def test_new_values_are_checked_with_a_third_reference(app: Scripted, name: str) -> None:
+    app.references = [results(minute=1), results(minute=1), results(minute=3)]
+    app.leaves(name, results(minute=2))
+    code, report = app.report("--strict")
+    assert (code, report["outputs"][0]["varying"]) == (0, ["value.minute"])
+    assert app.started.count("reference") == 3
+
+
+def test_a_field_that_varies_only_under_faults_can_be_ignored(app: Scripted) -> None:
+    app.references = [results(tries={"count": 1})] * 3
+    app.leaves("refuse", results(tries={"count": 2}))
+    assert app.command("--strict")[0] == 11
+    app.leaves("refuse", results(tries={"count": 2}))
+    code, report = app.report("--strict", "--ignore", "value.tries")
+    assert (code, report["outputs"][0]["varying"]) == (0, ["value.tries.count"])
+
+
+@pytest.mark.parametrize(
+    ("field", "problem"), [("value.i", "they have key, value.id"), ("value", "value.id")]
+)
+def test_an_ignored_field_must_exist_and_leave_something_to_compare(
+    app: Scripted, field: str, problem: str
+) -> None:
+    code, report = app.report("--ignore", field)
+    assert (code, problem in report["problem"]) == (10, True)
+
+
+def test_an_input_that_was_not_acknowledged_is_not_lost(app: Scripted) -> None:
+    app.leaves("hold-one", results(ALL[5:]), demanded={"out": results(ALL[5:])})
+    assert app.command("--strict")[0] == 0
+
+
+# --- no verdict -----------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "problem"),
+    [
+        (results(), results(range(100, 120)), "differ from run to run"),
+        ([], [], "has no results"),
+        (results(), Unhealthy("no group reads in-0"), "no group reads in-0"),
+    ],
+    ids=["other results", "no results", "does not read"],
+)
+def test_no_trial_runs_without_references_that_agree(
+    app: Scripted, first: Any, second: Any, problem: str
+) -> None:
+    app.references = [first, second]
+    code, report = app.report()
+    assert (code, report["verdict"], report["trials"]) == (10, "incomplete", [])
+    assert problem in report["problem"]
+    assert set(app.started) == {"reference"}
+
+
+@pytest.mark.parametrize("option", ["--results", "--last-value"])
+def test_a_misspelled_output_gives_no_verdict(app: Scripted, option: str) -> None:
+    code, report = app.report(option, "uot")
+    assert code == 10
+    assert report["problem"].splitlines() == [
+        "the program has no results in uot without a fault",
+        "it writes to out",
+    ]
+
+
+# --- options, and the call from Python ------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        (["--trial", "hold-on"], "--trial hold-one"),
+        (["-i", "orders.jsonl"], "TOPIC=FILE"),
+        (["-i", "in=in.jsonl"], "has a file already"),
+        (["-i", "other=missing.jsonl"], "cannot read missing.jsonl"),
+        (["--keep"], "one trial"),
+        (["--expect", "at-most-once"], "at-least-once"),
+        (["--jobs", "0"], "--jobs"),
+    ],
+    ids=str,
+)
+def test_a_wrong_option_starts_nothing(app: Scripted, options: list[str], said: str) -> None:
+    code, printed, notes = app.command(*options)
+    assert (code, printed, app.started) == (2, "", [])
+    assert said in notes
+
+
+def test_options_can_stand_in_kcluster_toml_and_typed_ones_win(app: Scripted) -> None:
+    Path("kcluster.toml").write_text('[test-app]\nexpect = "exactly-once"\ntrial = ["no-commit"]')
+    finds(app, Kind.DUPLICATES)
+    code, report = app.report()
+    assert (code, [each["name"] for each in report["trials"]]) == (11, ["no-commit"])
+    finds(app, Kind.DUPLICATES)
+    assert app.command("--expect", "at-least-once")[0] == 0
+
+
+def test_run_trials_returns_only_if_the_expectation_has_held(app: Scripted) -> None:
+    arguments = (["app"], {"in": "in.jsonl"})
+    assert len(kcluster.run_trials(*arguments, trials=["refuse", "refuse"]).trials) == 1
+    finds(app, Kind.LOST)
+    with pytest.raises(CheckFailed, match="at-least-once failed in hold-one: lost") as error:
+        kcluster.run_trials(*arguments)
+    assert 'k0: {"id": 0}' in error.value.why and "enable.auto.commit=false" in error.value.why
+    app.raises("hold-one", MISSED)
+    with pytest.raises(Unhealthy, match="no verdict"):
+        kcluster.run_trials(*arguments)
+    with pytest.raises(InvalidInput, match="there is no trial"):
+        kcluster.run_trials(*arguments, trials=["kill"])

@@ -1,0 +1,340 @@
+"""What the references teach about an output, and how the results of a trial differ from them."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable, Iterable
+
+import pytest
+
+from kcluster.errors import Unhealthy
+from kcluster.tools.trials.plan import RECORDS_MAX
+from kcluster.tools.trials.results import (
+    EXAMPLE_CHARACTERS,
+    EXAMPLES_MAX,
+    Kind,
+    Output,
+    Result,
+    compare,
+    has_new_values,
+    learn,
+)
+
+COUNT, KEYS = 40, 4
+
+
+def result(key: str | None, value: object, partition: int = 0, **headers: str) -> Result:
+    """A value that is no text and no tombstone is written as JSON."""
+    text = value if value is None or isinstance(value, str) else json.dumps(value)
+    return Result.of(partition, key, text, headers)
+
+
+def orders(numbers: Iterable[int] = range(COUNT), **more: object) -> list[Result]:
+    return [result(f"k{n % KEYS}", {"id": n, **more}, n % 2) for n in numbers]
+
+
+def totals(steps: Iterable[int], **more: object) -> list[Result]:
+    """What an aggregation writes when it has counted so many inputs of each key."""
+    return [result(f"k{key}", {"total": n + key, **more}) for n in steps for key in range(KEYS)]
+
+
+def learned(*runs: list[Result], by_last_value: bool = False, has_order: bool = True) -> Output:
+    return learn("out", runs, by_last_value=by_last_value, may_have_order=has_order)
+
+
+def found(
+    output: Output, results: list[Result], demanded: list[Result] | None = None
+) -> dict[Kind, int]:
+    return {each.kind: each.count for each in compare(output, results, demanded)}
+
+
+def no_verdict(*runs: list[Result], by_last_value: bool = False) -> Unhealthy:
+    with pytest.raises(Unhealthy) as error:
+        learned(*runs, by_last_value=by_last_value)
+    return error.value
+
+
+PLAIN = learned(orders(), orders())
+
+
+# --- fields that vary -----------------------------------------------------------------------
+
+VARYING: dict[str, Callable[[int, str], Result]] = {
+    "value.at": lambda n, own: result("k", {"id": n, "at": own}),
+    "value.meta.trace.id": lambda n, own: result("k", {"meta": {"n": n, "trace": {"id": own}}}),
+    "value.items[1].uuid": lambda n, own: result("k", {"items": [{"id": n}, {"uuid": own}]}),
+    "header trace": lambda n, own: result("k", {"id": n}, trace=own, source="web"),
+    "key": lambda n, own: result(own, {"id": n}),
+    "value[1]": lambda n, own: result(None, f"{n}|{own}|paid"),
+    "value[2]": lambda n, own: result(None, f"{n}\tpaid\t{own}"),
+    "value[0]": lambda n, own: result(None, f"{own},{n};paid"),
+}
+"""By the name of the field: a result for an input, with a text that no other result has."""
+
+
+@pytest.mark.parametrize("field", VARYING)
+def test_a_field_that_varies_is_left_out_and_hides_no_loss_or_duplicate(field: str) -> None:
+    first, second, third = ([VARYING[field](n, f"{run}{n}") for n in range(COUNT)] for run in "abc")
+    output = learned(first, second)
+    assert (output.varying, output.by_last_value) == ([field], False)
+    assert found(output, third) == {}
+    assert not has_new_values(output, third)
+    assert found(output, third[2:]) == {Kind.LOST: 2}
+    assert found(output, [first[0], *third]) == {Kind.DUPLICATES: 1}
+
+
+def test_a_field_that_only_one_reference_has_varies() -> None:
+    output = learned(orders(), orders(retried=True))
+    assert output.varying == ["value.retried"]
+    assert found(output, orders(retried=True)) == {}
+
+
+def test_a_header_that_does_not_vary_is_compared() -> None:
+    def run(source: str) -> list[Result]:
+        return [result(f"k{n}", {"id": n}, source=source) for n in range(COUNT)]
+
+    assert found(learned(run("web"), run("web")), run("app")) == {Kind.WRONG_TOTALS: COUNT}
+
+
+def test_spaces_and_the_order_of_the_fields_in_json_do_not_count() -> None:
+    assert result("k", '{"a":1,"b":2}').fields == result("k", '{ "b": 2, "a": 1 }').fields
+
+
+def test_values_of_other_types_differ() -> None:
+    values = [{"a": each} for each in (1, "1", True, None, "None", [], {}, [1])]
+    assert len({frozenset(result("k", value).fields.items()) for value in values}) == len(values)
+
+
+@pytest.mark.parametrize(
+    "value",
+    [None, "", "{", "[" * 5000 + "]" * 5000, "9" * 5000, "NaN", "\ufffd\0"],
+    ids=["tombstone", "empty", "cut", "deep", "huge", "nan", "binary"],
+)
+def test_an_odd_value_is_a_result_like_any_other(value: str | None) -> None:
+    run = [*orders(), result("odd", value)]
+    output = learned(run, [*orders(), result("odd", value)])
+    assert found(output, run) == {}
+    assert found(output, orders()) == {Kind.LOST: 1}
+
+
+def test_a_third_reference_shows_that_a_slow_clock_varies() -> None:
+    output = learned(orders(minute=1), orders(minute=1))
+    assert has_new_values(output, orders(minute=2))
+    output = learned(orders(minute=1), orders(minute=1), orders(minute=3))
+    assert found(output, orders(minute=2)) == {}
+
+
+def test_an_offset_that_is_copied_to_the_results_is_no_loss() -> None:
+    """The second reference begins at other offsets, and some trials insert records."""
+
+    def run(first: int) -> list[Result]:
+        return [result(f"k{n % KEYS}", {"id": n, "offset": first + n}) for n in range(COUNT)]
+
+    output = learned(run(0), run(7))
+    assert (output.varying, output.by_last_value) == (["value.offset"], False)
+    assert found(output, run(25)) == {}
+
+
+# --- lost, duplicates and wrong values ------------------------------------------------------
+
+
+def test_results_of_different_keys_may_come_in_any_order() -> None:
+    assert PLAIN.has_order
+    assert found(PLAIN, sorted(orders(), key=lambda each: each.key or "")) == {}
+
+
+def test_without_results_all_are_lost_and_a_few_are_shown() -> None:
+    [lost] = compare(PLAIN, [])
+    assert (lost.kind, lost.output, lost.count) == (Kind.LOST, "out", COUNT)
+    assert lost.examples == [f'k{n}: {{"id": {n}}}' for n in range(EXAMPLES_MAX)]
+
+
+def test_a_duplicate_does_not_make_up_for_a_loss() -> None:
+    assert found(PLAIN, orders([1, *range(1, COUNT)])) == {Kind.LOST: 1, Kind.DUPLICATES: 1}
+
+
+def test_equal_results_are_counted() -> None:
+    run = [result(None, "paid")] * COUNT
+    output = learned(run, run)
+    assert PLAIN.is_distinct and not output.is_distinct
+    assert found(output, run[1:]) == {Kind.LOST: 1}
+    assert found(output, run + run) == {Kind.DUPLICATES: COUNT}
+
+
+def test_another_value_of_the_same_key_is_wrong_and_not_lost() -> None:
+    [wrong] = compare(PLAIN, orders([400, *range(1, COUNT)]))
+    assert wrong.kind is Kind.WRONG_TOTALS
+    assert wrong.examples == ["k0: value.id=400 in place of value.id=0"]
+
+
+def test_a_new_value_of_another_key_does_not_make_up_for_a_loss() -> None:
+    assert found(PLAIN, orders([401, *range(1, COUNT)])) == {Kind.LOST: 1, Kind.DUPLICATES: 1}
+
+
+def test_a_long_example_is_cut() -> None:
+    run = orders(text="x" * 10_000)
+    [lost] = compare(learned(run, run), run[1:])
+    assert len(lost.examples[0]) == EXAMPLE_CHARACTERS + len("...")
+
+
+def test_only_the_results_of_acknowledged_inputs_are_demanded() -> None:
+    demanded = orders(range(10, COUNT))
+    assert found(PLAIN, demanded, demanded) == found(PLAIN, orders(), demanded) == {}
+    assert found(PLAIN, orders(range(11, COUNT)), demanded) == {Kind.LOST: 1}
+    assert found(PLAIN, [], []) == {}
+
+
+# --- order ----------------------------------------------------------------------------------
+
+
+def test_a_result_that_overtakes_one_of_its_key_is_reordered() -> None:
+    [reordered] = compare(PLAIN, orders([4, 0, 1, 2, 3, *range(5, COUNT)]))
+    assert (reordered.kind, reordered.count) == (Kind.REORDERED, 1)
+    assert reordered.examples == ["k0: value.id=4 came before value.id=0"]
+
+
+def test_later_results_first_and_then_all_again_are_in_order() -> None:
+    """A right program does this after a refused batch."""
+    results = orders([*range(10), *range(20, 30), *range(10, COUNT)])
+    assert found(PLAIN, results) == {Kind.DUPLICATES: 10}
+
+
+def test_an_old_result_that_comes_last_is_stale() -> None:
+    _, stale = compare(PLAIN, orders([*range(COUNT), 4]))
+    assert (stale.kind, stale.examples) == (Kind.STALE, ["k0: value.id=4 came after value.id=36"])
+
+
+def test_a_key_that_has_lost_results_is_not_also_reordered_or_stale() -> None:
+    assert found(PLAIN, orders(n for n in range(COUNT) if n not in (4, 36))) == {Kind.LOST: 2}
+
+
+@pytest.mark.parametrize(
+    "run",
+    [
+        [result(None, {"id": n}) for n in range(COUNT)],
+        [result("k", {"id": n}, n % 2) for n in range(COUNT)],
+        [*orders(), result(None, {"id": COUNT})],
+    ],
+    ids=["no keys", "a key in two partitions", "one result without a key"],
+)
+def test_results_without_one_partition_for_each_key_have_no_order(run: list[Result]) -> None:
+    assert found(learned(run, run), run[::-1]) == {}
+
+
+def test_an_order_that_differs_without_a_fault_is_not_compared() -> None:
+    output = learned(orders(), orders()[::-1])
+    assert not output.has_order and not output.by_last_value
+    assert found(output, orders()[::-1]) == {}
+
+
+def test_the_results_of_a_share_group_have_no_order() -> None:
+    assert found(learned(orders(), orders(), has_order=False), orders()[::-1]) == {}
+
+
+# --- aggregations ---------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("second", [(50, 100), (30, 70, 100)], ids=["fewer", "as many"])
+def test_an_aggregation_is_compared_by_the_last_value_of_each_key(second: tuple[int, ...]) -> None:
+    """Its total must not be taken for a field that varies, also not if both references happen to
+    have the same number of results."""
+    output = learned(totals([20, 60, 100], at=1), totals(second, at=2))
+    assert (output.by_last_value, output.varying) == (True, ["value.at"])
+    assert found(output, totals([5, 90, 5, 100], at=3)) == {}
+    assert not has_new_values(output, totals([5, 100], at=3))
+    assert found(output, totals([20, 120], at=3)) == {Kind.WRONG_TOTALS: KEYS}
+    assert found(output, totals([100], at=3)[1:]) == {Kind.LOST: 1}
+
+
+def test_a_wrong_total_is_shown_beside_the_right_one() -> None:
+    [wrong] = compare(learned(totals([20, 100]), totals([100])), totals([100, 80]))
+    assert wrong.examples[0] == "k0: value.total=80 in place of value.total=100"
+
+
+def test_the_user_can_demand_last_values_of_references_that_are_equal() -> None:
+    run = totals([20, 100])
+    assert not learned(run, run).by_last_value
+    assert found(learned(run, run, by_last_value=True), totals([50, 100])) == {}
+
+
+def test_last_values_need_keys() -> None:
+    run = [result(None, {"total": n}) for n in range(COUNT)]
+    assert "no last value" in no_verdict(run, run, by_last_value=True).what
+
+
+def test_a_total_may_count_inputs_that_were_not_acknowledged() -> None:
+    output = learned(totals([20, 100]), totals([100]))
+    assert found(output, totals([90]), totals([80])) == {}
+    assert found(output, totals([90])[1:], totals([80])) == {Kind.LOST: 1}
+
+
+def test_a_counter_of_the_process_does_not_hide_a_loss() -> None:
+    """The program numbers its results, and gets the partitions in another order in each run."""
+
+    def run(numbers: Iterable[int]) -> list[Result]:
+        return [
+            result(f"k{n % KEYS}", {"id": n, "number": place}, n % 2)
+            for place, n in enumerate(numbers)
+        ]
+
+    try:
+        output = learned(run(range(COUNT)), run(n ^ 1 for n in range(COUNT)))
+    except Unhealthy:
+        return
+    assert Kind.LOST in found(output, run([*range(10), *range(20, COUNT)]))
+
+
+# --- results that differ without a fault ----------------------------------------------------
+
+
+def test_references_of_different_sizes_give_no_verdict() -> None:
+    run = [result(None, {"id": n}) for n in range(COUNT)]
+    error = no_verdict(run, run[5:])
+    assert error.what == "the results in out differ from run to run without any fault"
+    assert "it had 35 and 40 results" in error.why
+
+
+def test_a_program_that_drops_records_without_a_fault_is_no_aggregation() -> None:
+    no_verdict(orders(), orders(n for n in range(COUNT) if n not in (9, 14, 22)))
+
+
+def test_a_reference_without_results_gives_no_verdict() -> None:
+    assert "it had 0 and 40 results" in no_verdict(orders(), []).why
+    assert "it had 0 and 40 results" in no_verdict([], orders()).why
+
+
+@pytest.mark.parametrize("key", [None, "k"])
+def test_values_of_which_nothing_is_left_give_no_verdict(key: str | None) -> None:
+    runs = [[result(key, {"v": 1, "uuid": f"{run}{n}"}) for n in range(COUNT)] for run in "ab"]
+    assert no_verdict(*runs).why == "these fields differ: value.uuid"
+
+
+def test_values_in_other_combinations_give_no_verdict() -> None:
+    runs = [[result(None, {"a": n, "b": n ^ run}) for n in range(COUNT)] for run in (0, 1)]
+    assert no_verdict(*runs).why == "the same values are combined in other ways"
+
+
+def test_totals_that_end_differently_give_no_verdict() -> None:
+    assert "value.total" in no_verdict(totals([20, 100]), totals([20, 90])).why
+
+
+# --- time -----------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    "count", [RECORDS_MAX // 5, pytest.param(RECORDS_MAX, marks=pytest.mark.long)]
+)
+@pytest.mark.parametrize("keys", [1, RECORDS_MAX], ids=["one key", "a key for each"])
+def test_the_time_grows_with_the_results_and_not_with_their_square(keys: int, count: int) -> None:
+    def seconds(size: int) -> float:
+        run = [result(f"k{n % keys}", f"{n},paid") for n in range(size)]
+        wrong = [result(f"k{n % keys}", f"{n},open") for n in range(size)]
+        begun = time.process_time()
+        output = learned(run, run)
+        assert found(output, wrong) == {Kind.WRONG_TOTALS: size}
+        assert found(output, run[::-1] + run) == {Kind.DUPLICATES: size}
+        return time.process_time() - begun
+
+    # Twenty times the results would need 400 times as long.
+    assert seconds(count) < 100 * seconds(count // 20)
