@@ -46,7 +46,8 @@ def go(release: Release, folder: Path) -> list[str]:
     source.write_text(
         re.sub(rf'"github\.com/\w+/{Path(path).name}"', f'"{path}"', source.read_text())
     )
-    run(["go", "build", "-mod=mod", "-o", source.stem, "steps.go", source.name], folder)
+    shared = [] if source.stem.endswith("_service") else ["steps.go"]  # A service prints no steps.
+    run(["go", "build", "-mod=mod", "-o", source.stem, *shared, source.name], folder)
     return [str(folder / source.stem)]
 
 
