@@ -17,7 +17,7 @@ from pathlib import Path
 
 SECTIONS = {
     "Start here": ("up", "top", "kill-broker", "test-app", "learn"),
-    "Clusters": ("run", "down", "ls", "env", "snapshot", "forget", "purge"),
+    "Clusters": ("run", "down", "ls", "env", "snapshot", "reset", "forget", "purge"),
     "Topics and records": (
         "topic", "produce", "consume", "group", "groups", "transaction", "schema", "copy",
     ),
@@ -30,7 +30,8 @@ SECTIONS = {
         "reassign", "elect-leaders",
     ),
     "Faults and tests": (
-        "pause-broker", "resume-broker", "fault", "heal", "clock", "load", "chaos", "bench", "sim",
+        "pause-broker", "resume-broker", "fault", "heal", "clock", "wait", "load", "chaos", "bench",
+        "sim",
     ),
     "Security and quotas": ("user", "acl", "cert", "quota"),
     "Setup": ("doctor", "config", "completion", "version"),
@@ -43,13 +44,16 @@ COMMANDS = tuple(name for names in SECTIONS.values() for name in names)
 
 GROUPS = frozenset({
     "fault", "clock", "topic", "group", "transaction", "user", "quota", "acl", "cert", "snapshot",
-    "chaos", "bench", "config", "schema",
+    "chaos", "bench", "config", "schema", "wait",
 })  # fmt: skip
 """Groups: the next word names one of their commands, as in `topic create`."""
 
 SYNONYMS = {
     "list": "ls",
-    **{f"{group} list": f"{group} ls" for group in GROUPS - {"clock", "cert", "bench", "config"}},
+    **{
+        f"{group} list": f"{group} ls"
+        for group in GROUPS - {"clock", "cert", "bench", "config", "wait"}
+    },
     **{f"{group} rm": f"{group} delete" for group in ("topic", "group", "schema")},
     **{f"{group} delete": f"{group} rm" for group in ("user", "acl", "snapshot")},
 }
@@ -70,6 +74,10 @@ WITH_BOOTSTRAP = frozenset({
 
 WITH_REGISTRY = frozenset({"schema", "produce", "consume", "top"})
 """Commands with the option --registry, and with those whose names begin like it."""
+
+PROJECT_FILE = "kcluster.toml"
+PROJECT_TABLES = ("topics", "users", "acls", "quotas", "schemas")
+"""These tables of that file describe a cluster. No command may get one of their names."""
 
 _COMMAND = re.compile(r"(?<![\w./-])kcluster (?=[a-z])")
 

@@ -1,6 +1,7 @@
 """This package is the command line: it parses options, calls the library, and prints the results.
 
 main        runs a command, prints its error, and returns the exit code
+attached    runs the commands that `up --attached` gets on standard input
 member      runs `consume` in a worker process, for the TUI
 commands/   one file for each command or group of commands
 framework/  what commands share: options, output, completion and suggestions

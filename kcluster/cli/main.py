@@ -125,8 +125,9 @@ def _dispatch(command: str, arguments: list[str], program: list[str]) -> int:
     from kcluster.errors import EXIT_INTERRUPTED, EXIT_USAGE
 
     root = loader.commands(command)
-    gc.freeze()
-    gc.enable()
+    if not gc.isenabled():  # only for the first command of `up --attached`
+        gc.freeze()
+        gc.enable()
     try:
         result = root(
             args=[*arguments, *program],
@@ -189,7 +190,7 @@ def _defaults(root: Any, command: str, arguments: list[str]) -> dict[str, Any]:
 
     defaults.name_variables(root)
     config_files = defaults.files(without_project=defaults.names_a_file(command, arguments))
-    if command == "config" or not config_files:
+    if (command == "config" and "export" not in arguments) or not config_files:
         return {}
     return {"default_map": defaults.default_map(root, command, defaults.read(config_files))}
 

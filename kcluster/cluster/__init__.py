@@ -21,6 +21,8 @@ AsyncCluster has the same methods, as coroutines. The files:
     topic         Topic: writes and reads the records of one topic
     security      users, ACLs and certificates
     reset         makes a used cluster like a new one
+    project/      the topics, users and so on that kcluster.toml describes
+    report        the text about it for a failed test
     connections   the Kafka clients of each thread; `process_connections` has the other connections
     roles         finds the broker with a role, such as the leader of a partition
     faults        breaks parts of a cluster whose processes keep running

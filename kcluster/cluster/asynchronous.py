@@ -277,6 +277,8 @@ class AsyncCluster:
     wait_for_leader = _of_cluster(Cluster.wait_for_leader)
     wait_for_isr = _of_cluster(Cluster.wait_for_isr)
     wait_for_group = _of_cluster(Cluster.wait_for_group)
+    wait_for_no_lag = _of_cluster(Cluster.wait_for_no_lag)
+    wait_for_records = _of_cluster(Cluster.wait_for_records)
 
 
 class AsyncFaults:

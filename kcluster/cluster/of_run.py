@@ -44,18 +44,12 @@ class ClusterOfRun(Cluster):
                 "kcluster run -- COMMAND",
             )
         self._attach(Path(run.directory))
-        self._run = run
+        self._topics = run.topics or self._topics
         self._is_ephemeral = True
-        self.schemas = Path(run.schemas) if run.schemas else None
+        self.schemas = Path(run.schemas) if run.schemas else self.schemas
 
     @classmethod
     def of_environment(cls) -> Self | None:
         """None when `kcluster run` has not started this program."""
         value = os.environ.get(VARIABLE)
         return cls(msgspec.json.decode(value, type=Run)) if value else None
-
-    def reset(self) -> None:
-        """The same as for other clusters. The topics of the options `--topic` exist afterwards."""
-        super().reset()
-        for name, partitions, replicas in self._run.topics:
-            self.topic(name, max(partitions, 0) or None, replicas=replicas)

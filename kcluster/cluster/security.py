@@ -35,6 +35,7 @@ RESOURCES: Final = {
     "topic": Resource.TOPIC,
     "group": Resource.GROUP,
     "transactional_id": Resource.TRANSACTIONAL_ID,
+    "cluster": Resource.CLUSTER,
 }
 
 
@@ -63,11 +64,25 @@ def create_acl(
     if len(given) != 1:
         raise ArgumentError(f"one of {', '.join(names)} is needed")
     [(kind, name)] = given
+    admin.create_acls([acl_for(user, operation, permission, RESOURCES[kind], name)])
+
+
+def acl_for(
+    user: str,
+    operation: str,
+    permission: Permission,
+    resource: Resource,
+    name: str,
+    host: str = EVERYTHING,
+) -> Acl:
+    """A name that ends with `*` is a prefix. Raises ArgumentError for a wrong operation."""
     is_prefix = name != EVERYTHING and name.endswith("*")
     pattern, name = (Pattern.PREFIXED, name[:-1]) if is_prefix else (Pattern.LITERAL, name)
-    resource, principal = RESOURCES[kind], USER_PREFIX + user.removeprefix(USER_PREFIX)
-    wanted = _operation(operation, resource)
-    admin.create_acls([Acl(resource, pattern, name, principal, EVERYTHING, wanted, permission)])
+    principal, wanted = (
+        USER_PREFIX + user.removeprefix(USER_PREFIX),
+        _operation(operation, resource),
+    )
+    return Acl(resource, pattern, name, principal, host, wanted, permission)
 
 
 def _operation(text: str, resource: Resource) -> Operation:

@@ -7,11 +7,13 @@ from collections.abc import Callable, Iterable
 from typing import Final, TypeVar
 
 from kcluster.basics import clock
-from kcluster.basics.model import NO_LEADER, TopicPartition
-from kcluster.client_core.results import Group
+from kcluster.basics.model import NO_LEADER, TopicPartition, counted, first_names
+from kcluster.client_core.places import From, Place
+from kcluster.client_core.results import SHARE, Group
 from kcluster.cluster import roles
+from kcluster.cluster.clients import ClientMethods
+from kcluster.cluster.connections import PATIENCE
 from kcluster.cluster.roles import PartitionName
-from kcluster.cluster.running import RunningCluster
 from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged
@@ -19,11 +21,13 @@ from kcluster.observe.progress import STALLED_S, Distances, RecoveryDeadline
 
 WAIT_S: Final = 30.0
 POLL_S: Final = 0.005
+READ_MS: Final = 100
+PARTITIONS_NAMED: Final = 5
 
 T = TypeVar("T")
 
 
-class WaitingMethods(RunningCluster):
+class WaitingMethods(ClientMethods):
     """Each method takes a timeout in seconds. The default is 30 s, plus the rest of the session of
     a broker that has ended silently."""
 
@@ -67,16 +71,80 @@ class WaitingMethods(RunningCluster):
         self._wait(in_sync, timeout, out_of_sync)
 
     def wait_for_group(self, group: str, members: int = 1, timeout: float | None = None) -> Group:
-        """Wait until the consumer group is stable and has this number of members."""
+        """Wait until the consumer group is stable and has this number of members, or none."""
         admin = self.own_admin
 
         def stable(_: ClusterImage) -> Group | str:
             described = admin.describe_group(group)
-            if described.state == "Stable" and len(described.members) == members:
+            is_stable = described.state == ("Stable" if members else "Empty")
+            if is_stable and len(described.members) == members:
                 return described
             return f"group {group} is {described.state} with {len(described.members)} members"
 
         return self._wait(stable, timeout)
+
+    def wait_for_no_lag(self, group: str, timeout: float | None = None) -> Group:
+        """Wait until the group has committed all records of the topics that it reads. The marker of
+        a transaction and aborted records are no lag. A group that reads nothing yet has lag."""
+        admin = self.own_admin
+
+        def caught_up(image: ClusterImage) -> Group | str:
+            found = next(iter(admin.describe_groups([group])), None)
+            if found is None or not found.partitions:
+                return f"group {group} reads no partition"
+            if found.state not in ("Stable", "Empty"):
+                return f"group {group} is {found.state}"
+            rows = {TopicPartition(each.topic, each.partition): each for each in found.partitions}
+            topics = {tp.topic for tp in rows}
+            partitions = [tp for tp in roles.partition_states(image) if tp.topic in topics]
+            behind, is_known = [], False
+            for tp, end in sorted(admin.offsets(partitions).items()):
+                row = rows.get(tp)
+                at = row.committed if row else None
+                if (
+                    at == end.offset
+                    or not end.offset
+                    or (found.type == SHARE and row and row.lag == 0)
+                ):
+                    continue
+                if is_known := is_known or self._has_records(tp, at or 0, end.offset):
+                    behind.append(f"{tp} at {'no offset' if at is None else at} of {end.offset}")
+            return (
+                f"group {group} has lag: {first_names(behind, PARTITIONS_NAMED)}"
+                if behind
+                else found
+            )
+
+        return self._wait(caught_up, timeout)
+
+    def _has_records(self, tp: TopicPartition, begin: int, end: int) -> bool:
+        """Whether there are records between two offsets that are or may become committed."""
+        with self.consumer(timeouts=PATIENCE, isolation_level="read_committed") as consumer:
+            consumer.assign(tp.topic, [tp.partition], From(Place.NEAREST, begin))
+            return begin > end or any(consumer.read_to_end()) or consumer.positions()[tp] < end
+
+    def wait_for_records(self, topic: str, count: int, timeout: float | None = None) -> int:
+        """Wait until the topic exists and has at least `count` records, and return how many it has.
+        Records of a transaction count when it is committed."""
+        seen = 0
+
+        def has_enough(image: ClusterImage) -> int | str:
+            nonlocal seen
+            if topic not in image.topics:
+                return f"there is no topic {topic}"
+            partitions = [tp for tp in roles.partition_states(image) if tp.topic == topic]
+            if new := [tp.partition for tp in partitions if tp not in consumer.assignment]:
+                consumer.assign(topic, new)
+            while records := consumer.poll(READ_MS, stops_at_end=seen >= count):
+                seen += len(records)
+                if consumer.is_at_end:
+                    break
+            if seen >= count and consumer.is_at_end:
+                return seen
+            return f"topic {topic} has {counted(seen, 'record')}, not {count}"
+
+        with self.consumer(timeouts=PATIENCE, isolation_level="read_committed") as consumer:
+            return self._wait(has_enough, timeout)
 
     def _wait(
         self,

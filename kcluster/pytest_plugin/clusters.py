@@ -19,7 +19,7 @@ from typing import Any, Final, NoReturn, Self
 
 import pytest
 
-from kcluster.basics.command_hints import typed
+from kcluster.basics.command_hints import PROJECT_FILE, typed
 from kcluster.cluster import Cluster
 from kcluster.cluster.of_run import VARIABLE, ClusterOfRun
 from kcluster.config.start import checked_start
@@ -54,6 +54,10 @@ class Clusters:
             "brokers": int(config.getini("kcluster_brokers")),
             "config": dict(map(_setting, config.getini("kcluster_config"))),
         }
+        # An IDE may run a test in its own directory, where the project's file is not.
+        places = (config.invocation_params.dir, config.rootpath)
+        files = (file for place in places if (file := place / PROJECT_FILE).is_file())
+        self._defaults["file"] = next(files, False)
         if like := config.getoption("kcluster_like_kafka") or config.getini("kcluster_like_kafka"):
             self._defaults["like_kafka"] = like
         if config.getini("kcluster_schema_registry"):

@@ -105,6 +105,14 @@ def record_encoder(
     return encoded
 
 
+def topic_encoder(client: RegistryClient, topic: str) -> Callable[[Input], Input]:
+    """A function that encodes the key and the value of a record, each if the registry has the
+    subject TOPIC-key or TOPIC-value."""
+    subjects, known = {part: f"{topic}-{part}" for part in ("key", "value")}, client.subjects()
+    schemas = {part: (name, None) for part, name in subjects.items() if name in known}
+    return record_encoder(client, topic, schemas, lambda note: None)
+
+
 def _entry(client: RegistryClient, name: str, subject: str, note: Callable[[str], None]) -> Entry:
     """The schema that `name` stands for: the latest version of a subject, or a file, which is
     registered under `subject`."""

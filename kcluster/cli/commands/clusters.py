@@ -15,10 +15,11 @@ from kcluster.cli.framework.options import (
     Format,
     IfExists,
     OutputFormat,
+    check_confirmation,
     milliseconds,
 )
 from kcluster.cli.framework.parameters import flag, option
-from kcluster.errors import InvalidInput, NotRunning, UsageError
+from kcluster.errors import NotRunning, UsageError
 from kcluster.processes.datadir.directories import free_name
 from kcluster.processes.datadir.links import forget_link
 from kcluster.processes.datadir.workdir import Workdir, process_name
@@ -131,18 +132,7 @@ def purge(
         output.note(f"there is no cluster {cluster}")
         return
     directory, _ = recorded_cluster(cluster)
-    if confirm is not None and confirm != cluster:
-        raise InvalidInput(
-            f"--confirm {confirm} is not the name of the cluster",
-            f"the cluster to delete is {cluster}; -c chooses another one",
-            "kcluster ls",
-        )
-    if confirm is None and not output.confirms(f"delete cluster {cluster} in {directory}?"):
-        raise UsageError(
-            "nothing was deleted",
-            "deleting a cluster has to be confirmed",
-            f"kcluster purge -c {cluster} --confirm {cluster}",
-        )
+    check_confirmation("purge", cluster, confirm, f"delete cluster {cluster} in {directory}?")
     if holder(directory) is not None:
         end(cluster, is_forced=True)
     if directory.exists():  # an ephemeral cluster deletes its directory when it stops

@@ -8,13 +8,21 @@ from typing import Any, NamedTuple
 
 import typer
 
-from kcluster.basics.command_hints import without_password
-from kcluster.cli.framework import defaults, loader, output, parameters
-from kcluster.cli.framework.options import Format, OutputFormat
+from kcluster.basics.command_hints import PROJECT_TABLES, without_password
+from kcluster.cli.framework import connection_options, defaults, loader, output, parameters
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    Bootstrap,
+    ClusterName,
+    Format,
+    OutputFormat,
+    RegistryUrl,
+)
+from kcluster.errors import EXIT_UNHEALTHY
 
 app = typer.Typer(
     name="config",
-    help="""Show the values that config files set.
+    help="""Show config files, or describe a cluster in one.
 
 Config files and environment variables set options that you do not give on the command line.
 The value of an option is taken from the first of these places that has one:
@@ -35,6 +43,8 @@ Both files look like this:
     "log.retention.ms" = 60000
     [topic.create]
     partitions = 6
+
+In kcluster.toml, tables such as [topics.orders] also describe the cluster; see docs/project.md.
 """,
     no_args_is_help=True,
 )
@@ -93,16 +103,51 @@ def path(output_format: OutputFormat = Format.TABLE) -> None:
         output.table(["OF", "FILE", "STATE"], table, is_whole=True)
 
 
+@app.command()
+def export(
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    bootstrap: Bootstrap = None,
+    registry: RegistryUrl = None,
+) -> int:
+    """Print the tables of kcluster.toml for a cluster.
+
+    They have its topics, users, ACLs, quotas and latest schemas, but no passwords and no records.
+    The cluster can be any Kafka. The exit code is 10 if it has refused to reveal one of these.
+
+    \b
+    kcluster config export >> kcluster.toml
+    kcluster config export -b kafka.example.com:9092 --client-config client.properties
+    """
+    from contextlib import nullcontext
+
+    from kcluster.cli.framework.kafka import admin_of
+    from kcluster.cluster.project.export import export as tables_of
+
+    with (
+        admin_of(cluster, bootstrap) as admin,
+        connection_options.registry(cluster, bootstrap, registry) or nullcontext() as client,
+    ):
+        text, is_complete = tables_of(admin, client, output.note)
+    if text:
+        output.document(f"\n{text}")
+    else:
+        output.note("the cluster has no topics, users, ACLs, quotas or schemas")
+    return 0 if is_complete else EXIT_UNHEALTHY
+
+
 def _values() -> Iterator[Value]:
+    from kcluster.cluster.project.file import project_of
+
     root = loader.commands()
     values = defaults.read(defaults.files())
     defaults.name_variables(root)
     for name in root.commands:
         defaults.default_map(root, name, values)
+    project_of(file=True)
     from_environment = dict(_environment(root))
     for keys, (value, file) in values.items():
         key = ".".join(keys)
-        if key not in from_environment:
+        if key not in from_environment and keys[0] not in PROJECT_TABLES:
             yield Value(key, value, str(file.absolute()))
     for variable, key in {variable: key for key, variable in from_environment.items()}.items():
         yield Value(key, os.environ[variable], variable)

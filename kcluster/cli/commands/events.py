@@ -73,6 +73,10 @@ def events(
         "Only events that this process reported, or that are about it.",
     ),
     since: str | None = option("--since TIME", "Only events of the last TIME, such as 10m or 2h."),
+    report: bool = flag(
+        "--report",
+        "Print the text for a failed test: the state, and the events since the last reset.",
+    ),
     output_format: EventFormat = option("-o, --output", "Output format.", EventFormat.TABLE),
 ) -> None:
     """Show what happened in a cluster.
@@ -84,6 +88,12 @@ def events(
     """
     from kcluster.supervisor_client.find import holder, recorded_cluster
 
+    if report:
+        if what or follow or types or broker or since or output_format is not EventFormat.TABLE:
+            why = "the report is a text about the whole cluster"
+            raise InvalidInput("--report takes no other options", why, "kcluster events --report")
+        _print_report(cluster)
+        return
     directory, cluster_file = recorded_cluster(cluster)
     if follow and holder(directory) is None:
         raise NotRunning(
@@ -107,6 +117,22 @@ def events(
         _print(
             filter(wanted.matches, _new_events(cluster, last)), output_format, cluster_file.first_id
         )
+
+
+def _print_report(name: str) -> None:
+    """The log files of an ephemeral cluster are copied, because they end with it."""
+    import tempfile
+
+    from kcluster.cluster import Cluster
+    from kcluster.cluster.project.origin import Origin
+    from kcluster.cluster.report import report_lines
+    from kcluster.supervisor_client.find import running_cluster
+
+    is_ephemeral = running_cluster(name).is_ephemeral
+    copies = Path(tempfile.mkdtemp(prefix="kcluster-logs-")) if is_ephemeral else None
+    with Cluster.attach(name) as cluster:
+        for line in report_lines(cluster, Origin.of(cluster.directory).since_ns, copies):
+            output.data(line)
 
 
 def _filter(what: str | None, types: str | None, brokers: list[int], since: str | None) -> Filter:

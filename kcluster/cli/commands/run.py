@@ -74,19 +74,19 @@ def run(
     from kcluster.cluster import Cluster
     from kcluster.tools.chaos.scenarios.program import shell_status, started_program
 
-    class OwnCluster(Cluster):
-        _reader = "run"
-
     check_program(program, "kcluster run -- COMMAND")
     topics = [new_topic(text) for text in topic or []]
+
+    class OwnCluster(Cluster):
+        _reader = "run"
+        _topics = topics
+
     with OwnCluster(
         name=name or f"run-{os.getpid()}",
         timeout=milliseconds(timeout) / 1000,
         **start.cluster_arguments(context),
     ) as cluster:
         output.note(f"cluster {cluster.name} accepts writes at {cluster.bootstrap}")
-        for topic_name, partitions, replicas in topics:
-            cluster.topic(topic_name, partitions, replicas=replicas)
         with (
             started_program(program, cluster, topics, env or ()) as process,
             passing_on_signals(process),

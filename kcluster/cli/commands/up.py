@@ -14,8 +14,9 @@ import os
 import signal
 import sys
 import threading
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import typer
 
@@ -33,7 +34,7 @@ from kcluster.cli.framework.options import (
     rack_names,
     settings,
 )
-from kcluster.cli.framework.parameters import flag, option
+from kcluster.cli.framework.parameters import TYPED, flag, option, source_of
 from kcluster.cli.framework.signal_handlers import handling
 from kcluster.cli.framework.start_options import (
     FIRST_ID_MAX,
@@ -57,11 +58,15 @@ from kcluster.cli.reports.recovery import RecoveryLine
 from kcluster.errors import EXIT_INTERRUPTED, InvalidInput, UsageError
 from kcluster.processes.launch import Launch
 
+if TYPE_CHECKING:
+    from kcluster.cluster.project.file import Project
+
 app = typer.Typer()
 
 BROKERS_MAX = 64
 RESTARTS = ("no", "on-failure", "always")
 TUI_MODULE = "kcluster.tui.start"
+CLUSTER_MODULE = "kcluster.cluster.cluster"
 
 
 @app.command()
@@ -127,6 +132,11 @@ def up(
         "--ephemeral",
         "Keep the data in a temporary directory, and delete it when the cluster stops.",
     ),
+    attached: bool = flag(
+        "--attached",
+        "For tests: choose a free name and free ports, print one line of JSON, run the commands on"
+        " standard input, and end with it. Implies --ephemeral; see docs/other-languages.md.",
+    ),
     transport: str | None = option(
         "--transport ipc|tcp",
         "How the cluster's processes connect to each other: Unix sockets or TCP.",
@@ -151,7 +161,7 @@ def up(
     The TUI is that of `kcluster top`. When you leave it, it asks whether the cluster shall keep
     running. With --no-tui, or without a terminal, no TUI opens: the command stays in the
     foreground, and Ctrl-C stops the cluster. A cluster that was started before keeps its data and
-    its options.
+    its options. It gets the topics, users and so on of kcluster.toml; see docs/project.md.
 
     \b
     kcluster up --brokers 5 --detach
@@ -162,7 +172,27 @@ def up(
     kcluster up --tls --auth scram --acls
     kcluster up --schema-registry   # see docs/schema-registry.md
     """
+    if attached:
+        typed = {name for name in context.params if source_of(context, name) == TYPED}
+        if "KCLUSTER_RUN" in os.environ and typed <= {"attached", "ephemeral", "quiet"}:
+            from kcluster.cli.attached import serve
+
+            prestart.take().close()
+            serve(os.environ.get("KCLUSTER_CLUSTER", cluster), is_shared=True)
+            return 0
+        if other := typed & {"detach", "dir"}:
+            why = "an attached cluster ends with this command"
+            raise InvalidInput(f"--attached and --{min(other)} cannot be used together", why)
+        # In a config file, these options are meant for the cluster that a developer keeps running.
+        cluster = cluster if "cluster" in typed else f"test-{os.getpid()}"
+        port, metrics = (
+            (port if "port" in typed else None),
+            (metrics if "metrics" in typed else None),
+        )
+        any_port, ephemeral, detach, dir, no_tui = any_port or not port, True, False, None, True
+        output.be_quiet_if(is_wanted=True)
     topics = [new_topic(text) for text in topic or []]
+    project = _project(file or defaults.PROJECT_FILE, topics)
     options = broker_settings(settings(config)) if config else None
     first_id = first_broker_id(first_id, options)
     restart, transport = restart and restart.lower(), transport and transport.lower()
@@ -203,12 +233,44 @@ def up(
         "mechanisms": sasl_mechanisms(context, auth, no_auth),
         "has_acls": acls,
         "has_registry": schema_registry,
+        "in_memory": attached,
     }
-    starting = _Up(request, topics, has_tui=has_tui, metrics_port=metrics, schemas=schemas)
+    if project is not None:
+        request |= {
+            name: value for name, value in _needs(project, request) if request[name] is None
+        }
+    starting = _Up(
+        request, topics, project, has_tui=has_tui, is_attached=attached, metrics_port=metrics,
+        schemas=schemas,
+    )  # fmt: skip
     code = starting.run(prestart.take())
     if has_tui and not code:
         show(cluster, registry=connection_options.registry(cluster, None, None))
     return code
+
+
+def _project(file: Path, topics: list[tuple[str, int, int]]) -> Project | None:
+    """None without a file, so that nothing is imported for it."""
+    if not file.is_file():
+        return None
+    from kcluster.cluster.project.file import project_of
+
+    return project_of(file, topics)
+
+
+def _needs(project: Project, request: dict[str, Any]) -> Iterator[tuple[str, object]]:
+    """The fields of the request that the tables need. A cluster keeps its own mechanisms."""
+    if project.users:
+        from kcluster.supervisor_client.find import locate, read_cluster
+        from kcluster.supervisor_client.mechanisms import parse_mechanisms
+
+        known = read_cluster(Path(request["directory"] or locate(request["name"])))
+        if not (known and known.security.mechanisms) or request["is_fresh"]:
+            yield "mechanisms", parse_mechanisms("scram")
+    if project.acls:
+        yield "has_acls", True
+    if project.schemas:
+        yield "has_registry", True
 
 
 class _Up:
@@ -218,18 +280,21 @@ class _Up:
         self,
         request: dict[str, Any],
         topics: list[tuple[str, int, int]],
+        project: Project | None,
         *,
         has_tui: bool,
+        is_attached: bool,
         metrics_port: int | None,
         schemas: Path | None,
     ) -> None:
         self._request = request
         self._metrics_port = metrics_port
         self._exit_code = 0
-        """Exit code once the cluster is up. Not 0 when metrics cannot be served, or schemas
-        cannot be registered."""
+        """Exit code once the cluster is up. Not 0 when one of `_start_extras` has failed."""
         self._name: str = request["name"]
         self._topics = topics
+        self._project = project
+        self._is_attached = is_attached
         self._schemas = schemas
         self._has_tui = has_tui
         """Whether the TUI opens next. The cluster then runs in the background, and the user
@@ -247,10 +312,11 @@ class _Up:
         self._launch = launch
         with handling((signal.SIGINT, signal.SIGTERM), self._interrupted):
             launch.write(json.dumps(self._request).encode())
-            if self._has_tui:
-                # The TUI's code is imported while the brokers start.
+            if self._has_tui or self._is_attached:
+                # The code that is needed next is imported while the brokers start.
+                module = TUI_MODULE if self._has_tui else CLUSTER_MODULE
                 threading.Thread(
-                    target=importlib.import_module, args=(TUI_MODULE,), daemon=True
+                    target=importlib.import_module, args=(module,), daemon=True
                 ).start()
             running = self._follow(launch)
             if running is None:
@@ -304,6 +370,9 @@ class _Up:
                 names = {COORDINATOR: "coordinator", REGISTRY: "registry"}
                 who = names.get(line["id"]) or f"broker {line['id']}"
                 output.tick(f"{who:<12} {line['text']:<16} {line['elapsed_ms']:>6.0f} ms")
+            case "up" if self._is_attached:
+                self._is_up = True
+                self._serve_commands()
             case "up":
                 self._is_up = True
                 self._create_topics()
@@ -317,6 +386,20 @@ class _Up:
             case "stopped":
                 output.note(f"cluster {self._name} is down")
 
+    def _serve_commands(self) -> None:
+        """The cluster ends when this returns. No test gets a cluster that lacks something."""
+        from kcluster.cli.attached import serve
+
+        assert self._launch is not None
+        try:
+            self._create_topics()
+            self._start_extras()
+            if not self._exit_code:
+                serve(self._name)
+        finally:
+            output.be_quiet_if(is_wanted=True)
+            self._launch.write(b"kill")  # Data that is deleted needs no clean shutdown.
+
     def _hints(self) -> None:
         output.note("try next:")
         for command in ("produce orders", "kill-broker --random", "top"):
@@ -325,15 +408,16 @@ class _Up:
             output.note("Ctrl-C stops the cluster and keeps its data")
 
     def _create_topics(self) -> None:
-        if self._topics:
+        declared = self._project.topics if self._project else {}
+        if topics := [each for each in self._topics if each[0] not in declared]:
             from kcluster.cli.commands.topic import create_topics
 
-            create_topics(self._name, self._topics)
+            create_topics(self._name, topics)
 
     def _start_extras(self) -> None:
-        """Register schemas and serve metrics. The cluster is up, so that an error of either does
-        not end the command."""
-        for step in (self._register_schemas, self._serve_metrics):
+        """Register schemas, apply the project's file, and serve metrics. The cluster is up, so that
+        an error in one of these does not end the command."""
+        for step in (self._register_schemas, self._apply_project, self._serve_metrics):
             try:
                 step()
             except UsageError as problem:
@@ -347,6 +431,23 @@ class _Up:
             count = register(self._name, self._schemas, output.note)
             output.note(f"registered {counted(count, 'schema')} from {self._schemas}")
 
+    def _apply_project(self) -> None:
+        project = self._project
+        if project is None and not (self._topics or self._schemas):
+            return
+        from kcluster.cluster.project.origin import Origin
+        from kcluster.supervisor_client.find import locate
+
+        file = project.path if project is not None else None
+        Origin(str(file or ""), self._topics, str(self._schemas or "")).save(locate(self._name))
+        if project:
+            from kcluster.cluster import Cluster
+            from kcluster.cluster.project.apply import apply
+
+            with Cluster.attach(self._name) as cluster:
+                apply(project, cluster, output.note)
+            output.tick(f"applied {file}")
+
     def _serve_metrics(self) -> None:
         if self._metrics_port is not None:
             from kcluster.cli.commands.metrics import serve_beside
@@ -354,6 +455,9 @@ class _Up:
             output.note(f"metrics: {serve_beside(self._name, self._metrics_port)}")
 
     def _attach(self, running: dict[str, Any]) -> int:
+        if self._is_attached:
+            why = "an attached cluster is a new one"
+            raise UsageError(f"cluster {self._name} is already running", why, "leave out -c")
         if running["differences"]:
             raise UsageError(
                 f"cluster {self._name} is already running with other options",

@@ -19,10 +19,11 @@ from kcluster.errors import UsageError
 READS: Final = frozenset({
     "status", "topic ls", "topic describe", "topic offsets", "group ls", "group describe",
     "group members", "groups", "transaction ls", "transaction describe", "schema ls", "schema show",
-    "schema check", "acl ls", "acl why", "forget",
+    "schema check", "acl ls", "acl why", "forget", "config export",
     # These commands refuse any saved name, and say why.
     "env", "doctor", "events", "why", "logs", "metrics", "segments", "verify", "fault ls",
     "user ls", "quota ls", "cert show", "snapshot ls", "chaos report", "clients", "fault wait",
+    "wait group", "wait leader", "wait isr", "wait records",
 })  # fmt: skip
 """Commands that change nothing in the cluster of -c."""
 

@@ -16,6 +16,8 @@ A config file looks like this:
     [topic.create]
     partitions = 6
 
+The tables that describe a cluster, such as [topics.orders], are read by `cluster/project/`.
+
 Click reads both: the values of files become its default map, and each option gets the name of its
 environment variable. Without config files this costs two system calls; the TOML parser is only
 imported when a file exists.
@@ -26,15 +28,16 @@ from __future__ import annotations
 import os
 import re
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NoReturn
 
-from kcluster.basics.command_hints import COMMANDS, SYNONYMS
+from kcluster.basics import command_hints
+from kcluster.basics.command_hints import COMMANDS, PROJECT_TABLES, SYNONYMS
 from kcluster.cli.framework import parameters
 from kcluster.errors import InvalidInput
+from kcluster.observe.files.toml_keys import flat_values, place_of, value_text
 
-PROJECT_FILE = Path("kcluster.toml")
+PROJECT_FILE = Path(command_hints.PROJECT_FILE)
 ENVIRONMENT = "KCLUSTER"
 """Prefix of environment variables, such as KCLUSTER_UP_BROKERS."""
 OPTIONS = "options"
@@ -68,22 +71,15 @@ def files(*, without_project: bool = False) -> list[Path]:
 
 def read(config_files: list[Path]) -> Values:
     """The values of all these files. Raises UsageError when a file cannot be read or parsed."""
-    return {path: (value, file) for file in config_files for path, value in _flat(_parsed(file))}
+    return {
+        path: (value, file) for file in config_files for path, value in flat_values(_parsed(file))
+    }
 
 
 def _parsed(file: Path) -> dict[str, Any]:
     from kcluster.observe.files import encodings
 
     return encodings.read_toml(file, "kcluster config path")
-
-
-def _flat(table: dict[str, Any], path: Keys = ()) -> Iterator[tuple[tuple[str, ...], Any]]:
-    for name, value in table.items():
-        # Config names contain dots. TOML reads an unquoted `log.retention.ms` as nested tables.
-        if isinstance(value, dict):
-            yield from _flat(value, (*path, name))
-        else:
-            yield (*path, name), value
 
 
 # --- for a command ----------------------------------------------------------------------------
@@ -96,10 +92,10 @@ def default_map(root: Any, command: str, values: Values) -> dict[str, Any]:
     checked.
     """
     for path, (_, file) in values.items():
-        if path == (CLUSTER,):
+        if path == (CLUSTER,) or (path[0] in PROJECT_TABLES and file != user_file()):
             continue
         if path[0] not in COMMANDS or len(path) == 1:
-            _unknown(path, 0, file, [CLUSTER, *COMMANDS])
+            _unknown(path, 0, file, [CLUSTER, *COMMANDS, *PROJECT_TABLES])
     if command not in root.commands:
         return {}
     return {command: _command_defaults(root.commands[command], (command,), values)}
@@ -125,7 +121,7 @@ def _command_defaults(command: Any, path: Keys, values: Values) -> dict[str, Any
             continue
         name, *rest = (part.replace("_", "-") for part in given[len(path) :])
         if name == OPTIONS and OPTIONS in known and rest:
-            pairs.append(f"{'.'.join(given[len(path) + 1 :])}={_text(value)}")
+            pairs.append(f"{'.'.join(given[len(path) + 1 :])}={value_text(value)}")
         elif name in ONLY_ON_COMMAND_LINE and name in known:
             raise InvalidInput(f"{file}: {'.'.join(given)} can only be set on the command line",
                              "it deletes data", f"kcluster {path[0]} --help")  # fmt: skip
@@ -147,10 +143,10 @@ def _command_defaults(command: Any, path: Keys, values: Values) -> dict[str, Any
 def in_file(file: Path, command: str) -> dict[str, str]:
     """The values that one file has for a command such as "topic delete", by their keys. This
     includes values that another file overrides."""
-    path, values = tuple(command.split()), dict(_flat(_parsed(file)))
+    path, values = tuple(command.split()), dict(flat_values(_parsed(file)))
     found = {CLUSTER: values[CLUSTER,]} if (CLUSTER,) in values else {}
     found |= {keys[-1]: value for keys, value in values.items() if keys[:-1] == path}
-    return {key.replace("_", "-"): _text(value) for key, value in found.items()}
+    return {key.replace("_", "-"): value_text(value) for key, value in found.items()}
 
 
 def options_by_key(command: Any) -> dict[str, Any]:
@@ -165,12 +161,6 @@ def _keys_of(option: Any) -> list[str]:
         return [OPTIONS]
     long = [name[2:] for name in option.opts if name.startswith("--")]
     return long or [option.name.replace("_", "-")]
-
-
-def _text(value: Any) -> str:
-    if isinstance(value, list):
-        return ",".join(map(_text, value))
-    return str(value).lower() if isinstance(value, bool) else str(value)
 
 
 def _converted(param: Any, path: Keys, value: Any, file: Path) -> Any:
@@ -190,12 +180,14 @@ def _converted(param: Any, path: Keys, value: Any, file: Path) -> Any:
         try:
             several = value if param.multiple else [value]
             for each in several:
-                parameters.reader(param).read(_text(each))
-            return [_text(each) for each in several] if param.multiple else _text(value)
+                parameters.reader(param).read(value_text(each))
+            return [value_text(each) for each in several] if param.multiple else value_text(value)
         except parameters.ClickException as error:
             why = error.message
     raise InvalidInput(
-        f"{file}: {'.'.join(path)} = {_text(value)}", why, "kcluster config path"
+        f"{place_of(file, path)}: {'.'.join(path)} = {value_text(value)}",
+        why,
+        "kcluster config path",
     ) from None
 
 
@@ -206,10 +198,14 @@ def _unknown(keys: Keys, at: int, file: Path, known: list[str]) -> NoReturn:
     own_name = SYNONYMS.get(" ".join(keys[: at + 1]), "").split()[-1:]
     near = own_name or difflib.get_close_matches(keys[at], known, 3, 0.5)
     why = f"did you mean {' or '.join(near)}?" if near else f"known keys: {', '.join(known[:12])}"
-    if keys[at] in known:
+    if keys[0] in PROJECT_TABLES:
+        why = f"only the {PROJECT_FILE} of a project describes a cluster"
+    elif keys[at] in known:
         is_value = len(keys) == at + 1
         why = f"{keys[at]} is a table, not a value" if is_value else f"{keys[at]} is not a table"
-    raise InvalidInput(f"{file}: unknown key {'.'.join(keys)}", why, "kcluster config --help")
+    raise InvalidInput(
+        f"{place_of(file, keys)}: unknown key {'.'.join(keys)}", why, "kcluster config --help"
+    )
 
 
 def name_variables(root: Any) -> None:

@@ -33,7 +33,7 @@ WORDS: Final = {
     "lag": "group ls", "group lag": "group describe", "config list": "config show",
     "group seek": "group reset", "transactions": "transaction ls", "txn": "transaction ls",
     "users": "user ls", "acls": "acl ls", "quotas": "quota ls", "perf": "bench produce",
-    "reset": "group reset", "clean": "topic cleanup", "topic delete-records": "topic trim",
+    "clean": "topic cleanup", "topic delete-records": "topic trim",
     "topic unset": "topic config", "group unset": "group config",
     "schema compatibility-level": "schema config",
 }  # fmt: skip

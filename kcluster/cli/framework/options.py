@@ -9,10 +9,10 @@ from collections.abc import Container, Sequence
 from typing import Annotated
 
 from kcluster.basics.model import CONTROLLER_NAMES, COORDINATOR, TopicPartition, process_of_id
-from kcluster.cli.framework import connection_options
+from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.numbers import milliseconds, whole
 from kcluster.cli.framework.parameters import shared
-from kcluster.errors import InvalidInput
+from kcluster.errors import InvalidInput, UsageError
 
 __all__ = ["milliseconds"]
 
@@ -104,6 +104,22 @@ def check_choice(option: str, value: str | None, valid: Sequence[str], hint: str
     if value is not None and value not in valid:
         why = f"valid values are {', '.join(valid[:-1])} and {valid[-1]}"
         raise InvalidInput(f"unknown value for {option}: {value}", why, hint)
+
+
+def check_confirmation(command: str, cluster: str, confirm: str | None, question: str) -> None:
+    """Raise UsageError unless `--confirm` has the cluster's name, or the user answers yes."""
+    if confirm is not None and confirm != cluster:
+        raise InvalidInput(
+            f"--confirm {confirm} is not the name of the cluster",
+            f"the cluster to {command} is {cluster}; -c chooses another one",
+            "kcluster ls",
+        )
+    if confirm is None and not output.confirms(question):
+        raise UsageError(
+            "nothing was deleted",
+            f"{command} deletes data, and has to be confirmed",
+            f"kcluster {command} -c {cluster} --confirm {cluster}",
+        )
 
 
 def broker_ids(texts: list[str] | None) -> list[int]:

@@ -40,6 +40,12 @@ def be_quiet_if(is_wanted: bool) -> None:
     _is_quiet = _is_quiet or is_wanted
 
 
+def be_loud() -> None:
+    """Print progress and hints again, for the next command of this process."""
+    global _is_quiet  # noqa: PLW0603 - as above
+    _is_quiet = False
+
+
 def is_quiet() -> bool:
     return _is_quiet
 

@@ -11,6 +11,8 @@ verify_compacted     a comparison of the replicas of a compacted topic
 checked_replica      the replica, and what was found
 record_json          keys, values and headers of records as JSON fields
 jsonl                records as JSON lines, for `consume` and `produce`
+record_file          a whole file of records, for `test-app` and kcluster.toml
 record_template      records as text, in the format of `consume -f`
 encodings            text files as editors save them, for commands that read such files
+toml_keys            the keys of a TOML file, and their lines
 """

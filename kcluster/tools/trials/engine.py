@@ -20,6 +20,7 @@ import psutil
 from msgspec.structs import replace
 
 from kcluster.basics.model import printable, similar_names
+from kcluster.cluster.project.file import project_of
 from kcluster.errors import CheckFailed, InvalidInput, TimedOut, Unhealthy
 from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.tools.trials import causes, documents
@@ -75,10 +76,13 @@ def try_program(plan: Plan, on_progress: Callable[[str], object] = bool) -> Repo
     begun_s = time.monotonic()
     plan.check()
     chosen = [*dict.fromkeys(map(_trial, plan.trials or TRIALS))]
+    project = project_of(plan.cluster.get("file", True), plan.topics)
+    project.records |= {topic: [] for topic in (*plan.inputs, *plan.lookups)}
     setup = Setup(
         plan,
         [read_input("" if plan.feed else topic, file) for topic, file in plan.inputs.items()],
         [read_input(topic, file, 1) for topic, file in plan.lookups.items()],
+        project,
         threading.Event(),
         threading.Semaphore(platform.processors() + 1),
         wall_ms(),

@@ -2,27 +2,20 @@
 
 from __future__ import annotations
 
-import contextlib
-import json
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, Literal
 
 import msgspec
 
-from kcluster.basics.model import counted
-from kcluster.errors import InvalidInput, UsageError
+from kcluster.errors import InvalidInput
 from kcluster.observe.files import jsonl
-from kcluster.observe.files.encodings import LineReader
+from kcluster.observe.files.record_file import json_object, read_records
 
 Expectation = Literal["at-least-once", "exactly-once"]
 
 RECORDS_MIN: Final = 10
 """Fewer records do not fill the three phases of a trial."""
-
-RECORDS_MAX: Final = 20_000
-FILE_BYTES_MAX: Final = 16 << 20
-"""The results of all runs are in memory at the same time."""
 
 EXAMPLE: Final = "kcluster test-app --input in=orders.jsonl -- python app.py"
 
@@ -95,40 +88,12 @@ class InputFile(msgspec.Struct, frozen=True):
     @property
     def is_json(self) -> bool:
         """Whether all values are JSON objects, so that any other value is a malformed one."""
-        return all(each.value is None or _object(each.value) is not None for each in self.records)
+        return all(
+            each.value is None or json_object(each.value) is not None for each in self.records
+        )
 
 
 def read_input(topic: str, file: str | Path, least: int = RECORDS_MIN) -> InputFile:
-    """Read lines as `consume -o jsonl` prints them. If the first line is not of that kind, each
-    line is a value. Raises InvalidInput."""
+    """Raises InvalidInput."""
     path = Path(file).expanduser()
-    try:
-        with path.open("rb") as stream:
-            content = stream.read(FILE_BYTES_MAX + 1)
-    except OSError as error:
-        raise InvalidInput(f"cannot read {path}", error.strerror or "", EXAMPLE) from None
-    if len(content) > FILE_BYTES_MAX:
-        why = f"it has more than {FILE_BYTES_MAX >> 20} MiB; a few hundred records are enough"
-        raise InvalidInput(f"{path} is too large", why)
-    reader = LineReader(is_json=True)
-    numbered = enumerate(reader.feed(content, is_last=True), 1)
-    lines = [(line, number) for number, line in numbered if line.strip()]
-    try:
-        if reader.problem is not None:
-            raise reader.problem
-        if not least <= len(lines) <= RECORDS_MAX:
-            why = f"it needs between {least} and {RECORDS_MAX:,}; a few hundred are best"
-            raise InvalidInput(f"it has {counted(len(lines), 'record')}", why)
-        names = (_object(lines[0][0]) or {}).keys()
-        if names & {"value", "value_base64"} and names <= {*jsonl.FIELDS}:
-            return InputFile(topic, path, [jsonl.parsed(*each) for each in lines])
-    except UsageError as error:
-        raise error.reworded(f"{path}: {error.what}") from None
-    return InputFile(topic, path, [jsonl.Input(number, line) for line, number in lines])
-
-
-def _object(text: bytes) -> dict[str, Any] | None:
-    with contextlib.suppress(ValueError, RecursionError):
-        if isinstance(value := json.loads(text), dict):
-            return value
-    return None
+    return InputFile(topic, path, read_records(path, least, EXAMPLE))

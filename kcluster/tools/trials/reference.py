@@ -116,7 +116,10 @@ def _outputs(run: Run) -> list[str]:
         has_word = any(word in topic for word in INNER_WORDS)
         return topic == "_schemas" or (has_word and any(group in topic for group in groups))
 
-    written = {tp.topic for tp, end in run.ends.items() if end and not is_inner(tp.topic)}
+    counts = Counter({topic: -len(given) for topic, given in run.setup.project.records.items()})
+    for tp, end in run.ends.items():
+        counts[tp.topic] += end
+    written = {topic for topic in +counts if not is_inner(topic)}
     return sorted(run.plan.outputs or written) + ([STATE] if run.plan.state else [])
 
 

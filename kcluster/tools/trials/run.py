@@ -15,6 +15,7 @@ import msgspec
 from kcluster.basics.model import TopicPartition, counted
 from kcluster.client import Consumer
 from kcluster.cluster import Cluster
+from kcluster.cluster.project.file import Project
 from kcluster.errors import ApiError, KclusterError, Unhealthy
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.programs import Programs
@@ -58,6 +59,7 @@ class Setup(msgspec.Struct):
     plan: Plan
     inputs: list[InputFile]
     lookups: list[InputFile]
+    project: Project
     stops: threading.Event
     starts: threading.Semaphore
     """Limits how many programs start at once, because a start needs the most processor time."""
@@ -87,8 +89,6 @@ class Run:
         self._names: set[str] = set()
         """The client ids and assignors that the program has used."""
         self.schemas = Schemas(cluster)
-        for topic, partitions, replicas in self.plan.topics:
-            cluster.topic(topic, partitions, replicas=replicas)
         for file in setup.lookups:
             TopicFeeder(cluster, [file], setup.begun_ms).send(self.schemas.encoded(file))
         self._items = [self.schemas.encoded(file) for file in setup.inputs]
@@ -305,6 +305,10 @@ def running(setup: Setup, name: str, *, is_kept: bool = False) -> Iterator[Run]:
     """A new cluster with the topics for the program, which is not started yet. With `is_kept`, its
     data stays, unless the block raises an exception."""
     plan = setup.plan
+
+    class OwnCluster(Cluster):
+        _project, _topics = setup.project, plan.topics
+
     arguments: dict[str, Any] = {"brokers": 3, **plan.cluster}
     least_isr = {"min.insync.replicas": min(arguments["brokers"], 2)}
     arguments["config"] = CONFIG | least_isr | (arguments.get("config") or {})
@@ -320,7 +324,7 @@ def running(setup: Setup, name: str, *, is_kept: bool = False) -> Iterator[Run]:
                     lambda kind, *_: Workdir.claim(arguments["name"]).purge() if kind else None
                 )
             # The program ends first. Otherwise it could join the next cluster on the same ports.
-            cluster = stack.enter_context(Cluster(**arguments))
+            cluster = stack.enter_context(OwnCluster(**arguments))
             programs = stack.enter_context(contextlib.closing(Programs()))
             run = Run(setup, cluster, programs)
         except BaseException:

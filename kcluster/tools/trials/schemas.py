@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from kcluster.errors import UsageError
 from kcluster.registry.client import local_registry
-from kcluster.registry.schema_records import record_encoder
+from kcluster.registry.schema_records import topic_encoder
 from kcluster.registry.values import Undecodable, Values
 from kcluster.tools.trials.results import Result
 
@@ -32,10 +32,7 @@ class Schemas:
         TOPIC-key or TOPIC-value. Raises UsageError when one does not fit its schema."""
         records = file.records
         if self._client is not None:
-            known = self._client.subjects()
-            subjects = {part: f"{file.topic}-{part}" for part in ("key", "value")}
-            schemas = {part: (name, None) for part, name in subjects.items() if name in known}
-            encode = record_encoder(self._client, file.topic, schemas, lambda note: None)
+            encode = topic_encoder(self._client, file.topic)
             try:
                 records = [*map(encode, records)]
             except UsageError as error:

@@ -169,7 +169,9 @@ def _cluster(options: ScenarioOptions, scenario: Scenario) -> Cluster:
     # What kcluster promises holds from two in-sync replicas on (docs/guarantees.md).
     config = {"min.insync.replicas": min(options.brokers, 2), **scenario.config}
     like_kafka = checked_release(options.like_kafka)
-    return Cluster(options.brokers, config, name=f"chaos-{os.getpid()}", like_kafka=like_kafka)
+    return Cluster(
+        options.brokers, config, name=f"chaos-{os.getpid()}", like_kafka=like_kafka, file=False
+    )
 
 
 def _plan(options: ScenarioOptions, scenario: Scenario) -> LoadPlan:

@@ -1,0 +1,139 @@
+"""`kcluster up --attached`: runs the commands that a test sends on standard input.
+
+    <- {"schema":1,"name":"...","bootstrap":"...","directory":"...","environment":{...}}
+    -> ["kill-broker","1"]
+    <- {"exit_code":0,"stdout":"...","stderr":"..."}
+
+The commands run in this process, one after the other, so that none has to import anything twice.
+Their standard streams are replaced as descriptors, so that no child process can disturb the lines.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import queue
+import signal
+import sys
+import tempfile
+import threading
+import time
+import traceback
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from typing import IO, Final
+
+from kcluster.basics.signals import ENDING_SIGNALS
+from kcluster.cli import main
+from kcluster.cli.framework import output
+from kcluster.cli.framework.signal_handlers import handling
+from kcluster.errors import EXIT_USAGE, InvalidInput, UsageError
+from kcluster.supervisor_client.client_settings import client_settings
+from kcluster.supervisor_client.find import recorded_cluster
+
+LINE_BYTES_MAX: Final = 1 << 20
+LINES_AHEAD_MAX: Final = 16
+"""How many lines are read before their turn."""
+OUTPUT_BYTES_MAX: Final = 16 << 20
+
+LAST_COMMAND_S: Final = 2
+"""When the input has ended, a command that takes longer is interrupted."""
+
+
+def serve(name: str, *, is_shared: bool = False) -> None:
+    """Print the first line, and run commands until the input ends or a signal comes. Processes that
+    share a cluster take turns, because each resets it."""
+    directory, file = recorded_cluster(name)
+    environment = client_settings(directory, file, None).environment | {"KCLUSTER_CLUSTER": name}
+    os.environ["KCLUSTER_CLUSTER"] = name
+    session = _Session()
+    ending = handling(ENDING_SIGNALS, session.interrupt)
+    with suppress(KeyboardInterrupt, BrokenPipeError), ending, ExitStack() as stack:
+        if is_shared:
+            lock = stack.enter_context((directory / "logs" / "attached.lock").open("w"))
+            fcntl.flock(lock, fcntl.LOCK_EX)
+        threading.Thread(target=session.read, args=(os.dup(0),), daemon=True).start()
+        os.dup2(stack.enter_context(open(os.devnull)).fileno(), 0)  # noqa: PTH123
+        ready = {"name": name, "bootstrap": file.bootstrap, "directory": str(directory)}
+        output.document(json.dumps({"schema": 1, **ready, "environment": environment}))
+        while not session.is_interrupted and (line := session.lines.get()) is not None:
+            if line.strip():
+                output.document(json.dumps(_response(line)))
+            session.done += 1
+
+
+class _Session:
+    def __init__(self) -> None:
+        self.lines: queue.Queue[bytes | None] = queue.Queue(LINES_AHEAD_MAX)
+        """None follows the last line."""
+        self.done = 0
+        self.is_interrupted = False
+
+    def interrupt(self, *_: object) -> None:
+        self.is_interrupted = True
+        raise KeyboardInterrupt
+
+    def read(self, descriptor: int) -> None:
+        """A thread runs this, so that it sees the end of the input while a command waits."""
+        with suppress(OSError), os.fdopen(descriptor, "rb") as stream:
+            while line := stream.readline(LINE_BYTES_MAX + 1):
+                self.lines.put(line)
+                while len(line) > LINE_BYTES_MAX and not line.endswith(b"\n"):
+                    line = stream.readline(LINE_BYTES_MAX + 1)
+        self.lines.put(None)
+        done = -1
+        while done != self.done:
+            done = self.done
+            time.sleep(LAST_COMMAND_S)
+        self.is_interrupted = True
+        signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGINT)
+
+
+def _response(line: bytes) -> dict[str, object]:
+    with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
+        with _redirected(1, out), _redirected(2, err):
+            code = _run(line)
+            if out.tell() > OUTPUT_BYTES_MAX:
+                why = f"it has more than {OUTPUT_BYTES_MAX >> 20} MiB"
+                output.error(UsageError("the output is cut off", why))
+                code = code or 1
+        return {"exit_code": code, "stdout": _text(out), "stderr": _text(err)}
+
+
+def _run(line: bytes) -> int:
+    words = None
+    with suppress(ValueError, RecursionError):
+        words = json.loads(line)
+    if not (isinstance(words, list) and all(isinstance(word, str) for word in words)):
+        why = f"it has to be a JSON list of strings, with at most {LINE_BYTES_MAX >> 20} MiB"
+        output.error(InvalidInput("the line is not a command", why, '["topic", "ls"]'))
+        return EXIT_USAGE
+    if "up" in words[:1] and "--attached" in words:
+        output.error(InvalidInput("a command cannot start another attached cluster"))
+        return EXIT_USAGE
+    output.be_loud()
+    try:
+        return main.run(words)
+    except Exception:
+        traceback.print_exc()
+        return 1
+    finally:
+        sys.stdout.flush()
+
+
+@contextmanager
+def _redirected(descriptor: int, file: IO[bytes]) -> Iterator[None]:
+    kept = os.dup(descriptor)
+    os.dup2(file.fileno(), descriptor)
+    try:
+        yield
+    finally:
+        sys.stderr.flush()
+        os.dup2(kept, descriptor)
+        os.close(kept)
+
+
+def _text(file: IO[bytes]) -> str:
+    file.seek(0)
+    return file.read(OUTPUT_BYTES_MAX).decode(errors="replace")

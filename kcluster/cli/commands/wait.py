@@ -1,0 +1,142 @@
+"""`kcluster wait ...`: wait until a group, a partition or a topic is in a certain state."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from kcluster.basics.model import counted
+from kcluster.cli.framework import output
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    ClusterName,
+    Format,
+    OutputFormat,
+    milliseconds,
+)
+from kcluster.cli.framework.parameters import argument, flag, option, shared
+
+if TYPE_CHECKING:
+    from kcluster.cluster import Cluster
+
+app = typer.Typer(
+    name="wait",
+    help="""Wait for a group, a leader, an ISR or records.
+
+At its timeout, each of these commands says how far things are, and ends with exit code 124.
+""",
+    no_args_is_help=True,
+)
+
+Timeout = Annotated[
+    str | None,
+    shared(
+        "--timeout TIME",
+        "Longest time to wait. By default 30s, plus the session of a silently killed broker.",
+    ),
+]
+
+
+@contextmanager
+def _attached(name: str, timeout: str | None) -> Iterator[tuple[Cluster, float | None]]:
+    """The cluster, and the timeout in seconds."""
+    from kcluster.cluster import Cluster
+
+    seconds = None if timeout is None else milliseconds(timeout) / 1000
+    with Cluster.attach(name) as cluster:
+        yield cluster, seconds
+
+
+def _show(output_format: Format, text: str, **fields: object) -> None:
+    if output_format is Format.JSON:
+        output.json({"schema": 1, **fields})
+    else:
+        output.data(text)
+
+
+@app.command()
+def group(
+    name: str = argument("GROUP", "Consumer group or share group."),
+    members: int | None = option(
+        "--members N", "Wait until it is stable with this number of members (1 by default).", min=0
+    ),
+    no_lag: bool = flag("--no-lag", "Wait until it has committed all records of its topics."),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    timeout: Timeout = None,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Wait until a group has its members, or no lag.
+
+    \b
+    kcluster wait group billing --members 2
+    kcluster wait group billing --no-lag --timeout 1m
+    """
+    with _attached(cluster, timeout) as (running, seconds):
+        if members is not None or not no_lag:
+            found = running.wait_for_group(name, 1 if members is None else members, seconds)
+        if no_lag:
+            found = running.wait_for_no_lag(name, seconds)
+    text = f"group {name} has {counted(len(found.members), 'member')}{' and no lag' * no_lag}"
+    _show(output_format, text, group=name, state=found.state, members=len(found.members))
+
+
+@app.command()
+def leader(
+    partition: str = argument("TOPIC-PARTITION", "Partition, such as orders-0."),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    timeout: Timeout = None,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Wait until a running broker leads a partition.
+
+    \b
+    kcluster wait leader orders-0
+    """
+    with _attached(cluster, timeout) as (running, seconds):
+        found = running.wait_for_leader(partition, seconds)
+    _show(output_format, f"broker {found} leads {partition}", partition=partition, leader=found)
+
+
+@app.command()
+def isr(
+    partition: str | None = argument(
+        "[TOPIC-PARTITION]", "Partition, such as orders-0; by default all.", default=None
+    ),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    timeout: Timeout = None,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Wait until all replicas are in sync.
+
+    \b
+    kcluster wait isr orders-0
+    """
+    with _attached(cluster, timeout) as (running, seconds):
+        running.wait_for_isr(partition, seconds)
+    text = f"all replicas of {partition or 'all partitions'} are in sync"
+    _show(output_format, text, partition=partition)
+
+
+@app.command()
+def records(
+    topic: str = argument("TOPIC", "Topic, which need not exist yet."),
+    count: int = argument("N", "Least number of records."),
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    timeout: Timeout = None,
+    output_format: OutputFormat = Format.TABLE,
+) -> None:
+    """Wait until a topic has a number of records.
+
+    Records of a transaction count when it is committed.
+
+    \b
+    kcluster wait records invoices 10
+    """
+    with _attached(cluster, timeout) as (running, seconds):
+        found = running.wait_for_records(topic, count, seconds)
+    _show(
+        output_format, f"topic {topic} has {counted(found, 'record')}", topic=topic, records=found
+    )

@@ -1,0 +1,142 @@
+"""Writes the tables of kcluster.toml for an existing cluster, which can be any Kafka.
+
+The text has no secrets: Kafka reveals no password, and sensitive settings are left out.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterator
+from graphlib import TopologicalSorter
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from kcluster.cluster.project import tables as t
+from kcluster.cluster.security import RESOURCES
+from kcluster.config.topics import check_topic_config
+from kcluster.core.metadata.quotas import CLIENT_ID, USER
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.supervisor_client.passwords import ADMIN
+from kcluster.wire.acl import EVERYTHING, USER_PREFIX, Acl, Pattern, Permission
+
+if TYPE_CHECKING:
+    from kcluster.client.admin import Admin
+    from kcluster.registry.client import RegistryClient
+
+Entry = tuple[str, t.Table] | str
+"""A heading with its table, or a sentence about something that the file cannot say."""
+
+
+def export(
+    admin: Admin, registry: RegistryClient | None, note: Callable[[str], None]
+) -> tuple[str, bool]:
+    """Returns the text, and whether the cluster has revealed everything. What is left out stands in
+    a comment, and `note` gets it too."""
+    parts = {"topics": _topics, "users": _users, "ACLs": _acls, "quotas": _quotas}
+    entries: list[Entry] = []
+    is_complete = True
+    for name, part in parts.items():
+        try:
+            entries += part(admin)
+        except ApiError as error:
+            if error.code not in (ErrorCode.SECURITY_DISABLED, ErrorCode.UNSUPPORTED_VERSION):
+                entries.append(f"{name}, because they cannot be read ({error.code.name})")
+                is_complete = False
+    entries += _schemas(registry) if registry else ()
+    texts = []
+    for entry in entries:
+        if isinstance(entry, str):
+            note(f"left out: {entry}")
+            texts.append(f"# left out: {_quoted(entry)[1:-1]}")
+        else:
+            texts.append("\n".join(_lines(*entry)))
+    return "\n\n".join(texts), is_complete
+
+
+def _topics(admin: Admin) -> Iterator[Entry]:
+    for topic in sorted(admin.topics(), key=lambda each: each.name):
+        if topic.name == "_schemas":
+            continue
+        config = {}
+        for each in admin.configs(topic.name):
+            # The throttles of a reassignment name brokers of this cluster.
+            if each.source == "topic" and each.value is not None and "throttled" not in each.name:
+                try:
+                    config[each.name] = check_topic_config(each.name, each.value)
+                except ApiError:
+                    yield f"the setting {each.name} of topic {topic.name}, which kcluster refuses"
+        table = t.TopicTable(len(topic.partitions), topic.replication_factor, config=config)
+        yield f"[topics.{_key(topic.name)}]", table
+
+
+def _users(admin: Admin) -> Iterator[Entry]:
+    for name in sorted(admin.describe_user_scram_credentials().keys() - {ADMIN}):
+        yield f"[users.{_key(name)}]", t.UserTable()
+
+
+def _acls(admin: Admin) -> Iterator[Entry]:
+    keys = {resource: key for key, resource in RESOURCES.items()}
+    operations: dict[Acl, list[str]] = {}
+    for acl in admin.describe_acls():
+        is_prefix = acl.pattern is Pattern.PREFIXED
+        looks_like_prefix = acl.name.endswith("*") and acl.name != EVERYTHING and not is_prefix
+        if acl.resource not in keys or looks_like_prefix or acl.principal[:5] != USER_PREFIX:
+            yield f"the ACL {acl} for {acl.resource.name} {acl.name}"
+        else:
+            rule = msgspec.structs.replace(acl, operation=0, name=acl.name + "*" * is_prefix)
+            operations.setdefault(rule, []).append(acl.operation.name.lower())
+    for rule, names in operations.items():
+        resource: dict[str, Any] = {(key := keys[rule.resource]): key == "cluster" or rule.name}
+        user, denies = rule.principal.removeprefix(USER_PREFIX), rule.permission is Permission.DENY
+        yield "[[acls]]", t.AclTable(user, names, **resource, host=rule.host, deny=denies)
+
+
+def _quotas(admin: Admin) -> Iterator[Entry]:
+    for each in admin.describe_client_quotas():
+        names = {kind: name or t.DEFAULT_ENTITY for kind, name in each.entity.items()}
+        known = {name: value for name, value in each.quotas.items() if name in t.QUOTAS}
+        yield from (f"the quota {name} of {names}" for name in each.quotas.keys() - known.keys())
+        if known:
+            yield "[[quotas]]", t.QuotaTable(names.get(USER, ""), names.get(CLIENT_ID, ""), **known)
+
+
+def _schemas(registry: RegistryClient) -> Iterator[Entry]:
+    """The latest version of each subject, after the versions to which it refers."""
+    order: TopologicalSorter[tuple[str, int]] = TopologicalSorter()
+    found = {(each.subject or "", each.version or 0): each for each in registry.latest()}
+    waiting = [*found]
+    for key in waiting:
+        references = [(each.subject, each.version) for each in found[key].references or ()]
+        order.add(key, *references)
+        for each in references:
+            if each not in found:
+                found[each] = registry.version(*each, deleted=True)
+                waiting.append(each)
+    for key in order.static_order():
+        entry = found[key]
+        named = {each.name: each.subject for each in entry.references or ()}
+        yield "[[schemas]]", t.SchemaTable("", key[0], entry.type.lower(), named, entry.schema)
+
+
+# --- TOML -----------------------------------------------------------------------------------
+
+
+def _lines(heading: str, table: t.Table) -> Iterator[str]:
+    yield heading
+    for key, value in msgspec.to_builtins(table).items():
+        if isinstance(value, dict):
+            yield from (f"{key}.{_quoted(name)} = {_quoted(each)}" for name, each in value.items())
+        else:
+            is_whole = isinstance(value, float) and value.is_integer()
+            yield f"{key} = {_quoted(int(value) if is_whole else value)}"
+
+
+def _key(name: str) -> str:
+    return name if re.fullmatch(r"[A-Za-z0-9_-]+", name) else _quoted(name)
+
+
+def _quoted(value: object) -> str:
+    """JSON is valid TOML for these values, if DEL is an escape and no surrogate is."""
+    return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")

@@ -1,0 +1,62 @@
+"""The text about a cluster that belongs to the report of a failed test."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from kcluster.basics.model import address_text, counted
+from kcluster.cluster.running import RunningCluster
+from kcluster.errors import KclusterError
+from kcluster.observe.snapshot import ClusterSnapshot
+
+EVENTS_MAX: Final = 30
+"""How many of the last events a report has."""
+
+PARTITIONS_MAX: Final = 30
+"""How many partitions a report has."""
+
+
+def report_lines(cluster: RunningCluster, since_ns: int, copies: Path | None) -> list[str]:
+    """The state of the cluster, and its events since a monotonic time. The log files are copied
+    into the directory `copies`, so that they outlast the cluster."""
+    try:
+        lines = list(_state(cluster.status()))
+    except KclusterError as error:
+        lines = [f"its state is not known: {error}"]
+    # Elections and changes of the ISR tell the same as events of the type `role`.
+    events = [
+        event
+        for event in cluster.events()
+        if event.monotonic_ns >= since_ns and event.type != "role"
+    ]
+    since_ns = since_ns or min((event.monotonic_ns for event in events), default=0)
+    shown = f", the last {EVENTS_MAX} of {len(events)}" if len(events) > EVENTS_MAX else ""
+    lines += ["", f"events since the start of the test{shown}:" if events else "no events"]
+    for event in events[-EVENTS_MAX:]:
+        after_s = (event.monotonic_ns - since_ns) / 1e9
+        lines.append(f"{after_s:+8.3f} s  {event.type:<10} {event.subject:<16} {event.text}")
+    logs = cluster.directory / "logs"
+    for log in logs.glob("*.log") if copies else ():
+        shutil.copy(log, str(copies))
+    return [*lines, "", f"log files of the processes: {copies or logs}"]
+
+
+def _state(status: ClusterSnapshot) -> Iterator[str]:
+    """The processes and the partitions, without those of internal topics."""
+    yield from status.problems or ["the cluster has no problem"]
+    yield f"coordinator  {status.coordinator.state}"
+    for broker in status.brokers:
+        address = address_text(broker.host, broker.port)
+        yield f"broker {broker.id:<5} {broker.state:<8} {address}"
+    shown = [each for each in status.partitions if not each.topic.startswith("__")]
+    for each in shown[:PARTITIONS_MAX]:
+        ends = [copy.high_watermark for copy in each.replicas if copy.broker == each.leader]
+        yield (
+            f"{each.topic}-{each.partition}: leader {each.leader}, in-sync replicas {each.isr},"
+            f" end offset {ends[0] if ends else 'unknown'}"
+        )
+    if len(shown) > PARTITIONS_MAX:
+        yield f"and {counted(len(shown) - PARTITIONS_MAX, 'more partition')}"

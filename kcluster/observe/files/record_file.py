@@ -1,0 +1,53 @@
+"""Reads a whole file of records: the input of `kcluster test-app`, or the first ones of a topic."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from pathlib import Path
+from typing import Any, Final
+
+from kcluster.basics.model import counted
+from kcluster.errors import InvalidInput, UsageError
+from kcluster.observe.files import jsonl
+from kcluster.observe.files.encodings import LineReader
+
+RECORDS_MAX: Final = 20_000
+FILE_BYTES_MAX: Final = 16 << 20
+"""The records are in memory, and are written again for each trial and after each reset."""
+
+
+def read_records(path: Path, least: int, hint: str = "") -> list[jsonl.Input]:
+    """Read lines as `consume -o jsonl` prints them. If the first line is not of that kind, each
+    line is a value. Raises InvalidInput, also for fewer than `least` records."""
+    try:
+        with path.open("rb") as stream:
+            content = stream.read(FILE_BYTES_MAX + 1)
+    except OSError as error:
+        raise InvalidInput(f"cannot read {path}", error.strerror or "", hint) from None
+    if len(content) > FILE_BYTES_MAX:
+        why = f"it has more than {FILE_BYTES_MAX >> 20} MiB; a few hundred records are enough"
+        raise InvalidInput(f"{path} is too large", why)
+    reader = LineReader(is_json=True)
+    numbered = enumerate(reader.feed(content, is_last=True), 1)
+    lines = [(line, number) for number, line in numbered if line.strip()]
+    try:
+        if reader.problem is not None:
+            raise reader.problem
+        if not least <= len(lines) <= RECORDS_MAX:
+            why = f"it needs between {least} and {RECORDS_MAX:,}; a few hundred are best"
+            raise InvalidInput(f"it has {counted(len(lines), 'record')}", why)
+        names = (json_object(lines[0][0]) or {}).keys()
+        if names & {"value", "value_base64"} and names <= {*jsonl.FIELDS}:
+            return [jsonl.parsed(*each) for each in lines]
+    except UsageError as error:
+        raise error.reworded(f"{path}: {error.what}") from None
+    return [jsonl.Input(number, line) for line, number in lines]
+
+
+def json_object(text: bytes) -> dict[str, Any] | None:
+    """The object that a text is in JSON; None for any other text."""
+    with contextlib.suppress(ValueError, RecursionError):
+        if isinstance(value := json.loads(text), dict):
+            return value
+    return None
