@@ -17,7 +17,7 @@ from pathlib import Path
 
 SECTIONS = {
     "Start here": ("up", "top", "kill-broker", "test-app", "learn"),
-    "Clusters": ("run", "down", "ls", "env", "snapshot", "reset", "forget", "purge"),
+    "Clusters": ("run", "down", "ls", "env", "wait", "snapshot", "reset", "forget", "purge"),
     "Topics and records": (
         "topic", "produce", "consume", "group", "groups", "transaction", "schema", "copy",
     ),
@@ -30,8 +30,7 @@ SECTIONS = {
         "reassign", "elect-leaders",
     ),
     "Faults and tests": (
-        "pause-broker", "resume-broker", "fault", "heal", "clock", "wait", "load", "chaos", "bench",
-        "sim",
+        "pause-broker", "resume-broker", "fault", "heal", "clock", "load", "chaos", "bench", "sim",
     ),
     "Security and quotas": ("user", "acl", "cert", "quota"),
     "Setup": ("doctor", "config", "completion", "version"),

@@ -37,8 +37,10 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> Requests:
             self,
             request: dict[str, Any],
             topics: list[tuple[str, int, int]],
+            project: object,
             *,
             has_tui: bool,
+            is_attached: bool,
             metrics_port: int | None,
             schemas: Path | None,
         ) -> None:

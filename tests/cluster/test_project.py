@@ -78,6 +78,11 @@ def exported(cluster: Cluster) -> str:
     return done.stdout
 
 
+def state(cluster: Cluster) -> object:
+    """What an export does not show."""
+    return cluster.image().credentials, [cluster.topic(t).records() for t in ("orders", "_schemas")]
+
+
 @pytest.fixture
 def plain() -> Iterator[Cluster]:
     describe(ORDERS)
@@ -95,9 +100,9 @@ def test_a_cluster_gets_everything_once_and_a_reset_and_an_export_keep_it() -> N
         assert [each.value[0] for each in cluster.topic("orders").records()] == [0] * 3  # encoded
         with cluster.producer(user="alice") as producer, pytest.raises(ApiError):
             producer.wait(producer.send("pay.v1", "x", "k"))
-        before = cluster.image().offset
+        before = state(cluster)
         applied(cluster, EVERYTHING)
-        assert cluster.image().offset == before
+        assert (state(cluster), exported(cluster)) == (before, first)
         cluster.topic("other"), cluster.add_user("bob"), cluster.topic("orders").send("more")
         assert kcluster("reset", "-c", cluster.name).returncode == 0
         assert (exported(cluster), len(cluster.topic("orders").records())) == (first, 3)

@@ -31,6 +31,7 @@ def reset(
     All faults end, and all brokers run again. Topics, groups, schemas, users, ACLs, quotas and
     changed configs are deleted. Then the cluster gets again what it was given at its start, by
     kcluster.toml, --topic and --schemas. Its addresses, its brokers and its clock stay as they are.
+    For the offsets of one group, use `kcluster group reset`.
 
     \b
     kcluster reset -c dev --confirm dev

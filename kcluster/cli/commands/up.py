@@ -258,7 +258,7 @@ def _project(file: Path, topics: list[tuple[str, int, int]]) -> Project | None:
     return project_of(file, topics)
 
 
-def _needs(project: Project, request: dict[str, Any]) -> Iterator[tuple[str, object]]:
+def _needs(project: Project, request: dict[str, Any]) -> Iterator[tuple[str, Any]]:
     """The fields of the request that the tables need. A cluster keeps its own mechanisms."""
     if project.users:
         from kcluster.supervisor_client.find import locate, read_cluster

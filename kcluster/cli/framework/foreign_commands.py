@@ -121,7 +121,7 @@ NEEDED: Final = {
 DELETING: Final = frozenset({
     "purge", "remove-broker", "topic delete", "topic trim", "group delete", "group reset",
     "transaction abort", "quota unset", "snapshot rm", "snapshot restore", "acl rm", "user rm",
-    "schema delete",
+    "schema delete", "reset",
 })  # fmt: skip
 """Commands that delete or replace what cannot be restored."""
 

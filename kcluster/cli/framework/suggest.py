@@ -303,6 +303,9 @@ def extra_argument(arguments: Sequence[str]) -> UsageError | None:
     if other is not None and _are_brokers(rest[:1]):
         line = commands.suggested([Candidate([other], rest[:1], rest[1:])])
         return _refusal(what, f"the command for a broker is called {other!r}", line)
+    if name == ["reset"]:
+        line = commands.suggested([Candidate(["group", "reset"], rest[:1], rest[1:])])
+        return _refusal(what, "it empties a whole cluster; a group has its own command", line)
     if {"-c", "--cluster"}.isdisjoint(rest):
         for at, word in enumerate(rest):
             line = [*name, *rest[:at], "-c", *rest[at:]]

@@ -14,13 +14,13 @@ from kcluster.basics.model import TopicPartition, counted
 from kcluster.client_core.credentials import WITH_PASSWORD
 from kcluster.client_core.results import NewTopic, Topic
 from kcluster.cluster import security
+from kcluster.cluster.clients import ClientMethods
 from kcluster.cluster.project import tables as t
 from kcluster.cluster.project.file import Project, quota_values
 from kcluster.core.metadata.quotas import CLIENT_ID, USER
 from kcluster.errors import ApiError, InvalidInput, Unhealthy, UsageError
 
 if TYPE_CHECKING:
-    from kcluster.cluster.cluster import Cluster
     from kcluster.registry.client import RegistryClient
 
 Note = Callable[[str], None]
@@ -33,7 +33,7 @@ LIMITS: Final = (
 """A topic deletes more records when one of these settings is lowered. -1 is no limit."""
 
 
-def apply(project: Project, cluster: Cluster, note: Note) -> None:
+def apply(project: Project, cluster: ClientMethods, note: Note) -> None:
     """`note` gets a sentence about each part that this cluster cannot have. Raises Unhealthy, after
     all else is done, for the differences that remain, and UsageError when a broker refuses one."""
     if not project:
@@ -53,7 +53,7 @@ def apply(project: Project, cluster: Cluster, note: Note) -> None:
         )
 
 
-def _apply_security(project: Project, cluster: Cluster, note: Note) -> None:
+def _apply_security(project: Project, cluster: ClientMethods, note: Note) -> None:
     admin = cluster.own_admin
     if project.users and set(WITH_PASSWORD).isdisjoint(cluster.security.mechanisms):
         note(f"the users of {project.path} are left out: the cluster has no passwords")
@@ -80,7 +80,7 @@ def _apply_security(project: Project, cluster: Cluster, note: Note) -> None:
 # --- schemas --------------------------------------------------------------------------------
 
 
-def _registry(cluster: Cluster) -> RegistryClient | None:
+def _registry(cluster: ClientMethods) -> RegistryClient | None:
     if not cluster.client_settings().registry_url:
         return None
     from kcluster.registry.client import local_registry  # noqa: PLC0415 - rarely needed
@@ -121,7 +121,7 @@ def _register(project: Project, registry: RegistryClient, note: Note) -> None:
 
 
 def _apply_topics(
-    project: Project, cluster: Cluster, registry: RegistryClient | None
+    project: Project, cluster: ClientMethods, registry: RegistryClient | None
 ) -> Iterator[str]:
     """Yields the differences that remain."""
     admin, present = cluster.own_admin, cluster.image().topics
@@ -154,7 +154,9 @@ def _apply_topics(
                 _write(project, cluster, registry, name, partitions)
 
 
-def _adapt(project: Project, cluster: Cluster, topic: Topic, *, is_empty: bool) -> Iterator[str]:
+def _adapt(
+    project: Project, cluster: ClientMethods, topic: Topic, *, is_empty: bool
+) -> Iterator[str]:
     """Change a topic that exists, and yield the differences that remain."""
     admin, name = cluster.own_admin, topic.name
     table, wanted, count = project.topics[name], project.configs[name], len(topic.partitions)
@@ -191,7 +193,7 @@ def _deletes_more(name: str, old: str, new: str) -> bool:
 
 def _write(
     project: Project,
-    cluster: Cluster,
+    cluster: ClientMethods,
     registry: RegistryClient | None,
     topic: str,
     partitions: int,

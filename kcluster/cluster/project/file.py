@@ -179,7 +179,7 @@ class Project:
             why = f"it needs user or client_id, and one of {', '.join(t.QUOTAS)}"
             self._require(is_whole, ["quotas", index], "the quota is incomplete", why)
         for index, each in enumerate(self.schemas):
-            keys = ["schemas", index]
+            keys = "schemas", index
             is_clear = not (each.text or each.references) if each.path else each.text
             why = "it needs either path, or subject and text"
             self._require(is_clear and (each.path or each.subject), keys, "no clear schema", why)

@@ -59,8 +59,6 @@ def _commands(monkeypatch: pytest.MonkeyPatch) -> None:
         # What deletes data is suggested only for what was named.
         ("destroy", "purge --help"),
         ("destroy -c other", "purge -c other"),
-        ("reset", "group reset --help"),
-        ("reset -c other", "group reset --help"),
         ("clean -c other", "topic cleanup -c other"),
         ("rm -c other", "--help"),
         ("delete cluster -c other", "purge -c other"),

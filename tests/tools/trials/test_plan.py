@@ -10,9 +10,8 @@ from typing import Any
 import pytest
 
 from kcluster.errors import InvalidInput, UsageError
+from kcluster.observe.files.record_file import FILE_BYTES_MAX, RECORDS_MAX
 from kcluster.tools.trials.plan import (
-    FILE_BYTES_MAX,
-    RECORDS_MAX,
     RECORDS_MIN,
     InputFile,
     Plan,

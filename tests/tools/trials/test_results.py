@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 import pytest
 
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.plan import RECORDS_MAX
+from kcluster.observe.files.record_file import RECORDS_MAX
 from kcluster.tools.trials.results import (
     EXAMPLE_CHARACTERS,
     EXAMPLES_MAX,
