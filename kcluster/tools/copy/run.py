@@ -68,6 +68,23 @@ def copy_topics(
     return Report(copy.plan, result)
 
 
+def named_topics(source: Side, names: Sequence[str], here: list[Topic]) -> list[Topic]:
+    """The topics of `here` with these names. Raises UsageError for a missing or internal one."""
+    known = {each.name: each for each in here}
+    for name in names:
+        if name not in known:
+            near = ", ".join(difflib.get_close_matches(name, known))
+            raise NotFound(
+                printable(f"{source.name} has no topic {name} that this user may read"),
+                f"similar names: {near}" if near else "",
+                source.hint("topic ls"),
+            )
+        if known[name].is_internal or name == "_schemas":
+            why = "each cluster writes its own; groups and schemas are copied without it"
+            raise InvalidInput(f"topic {name} cannot be copied", why)
+    return [known[name] for name in dict.fromkeys(names)]
+
+
 class Copy:
     """The constructor only reads, and makes the `plan`. Both it and `carry_out` raise UsageError
     when a cluster cannot be reached or refuses a request."""
@@ -136,25 +153,12 @@ class Copy:
             )
 
     def _chosen(self, here: list[Topic]) -> list[Topic]:
-        names = list(dict.fromkeys(self._request.topics))
-        if not names:
+        if not self._request.topics:
             if left := [each.name for each in here if is_internal(each) and each.name[0] != "_"]:
                 text = f"left out as internal, unless they are named: {', '.join(left)}"
                 self.plan.notes.append(Problem("topics", text))
             return [each for each in here if not is_internal(each)]
-        known = {each.name: each for each in here}
-        for name in names:
-            if name not in known:
-                near = ", ".join(difflib.get_close_matches(name, known))
-                raise NotFound(
-                    printable(f"{self._from.name} has no topic {name} that this user may read"),
-                    f"similar names: {near}" if near else "",
-                    self._from.hint("topic ls"),
-                )
-            if known[name].is_internal or name == "_schemas":
-                why = "each cluster writes its own; groups and schemas are copied without it"
-                raise InvalidInput(f"topic {name} cannot be copied", why)
-        return [known[name] for name in names]
+        return named_topics(self._from, self._request.topics, here)
 
     def _plan_topics(
         self, topics: list[Topic], there: dict[str, Topic], warnings: list[Problem]

@@ -1,4 +1,4 @@
-"""This package replaces personal data in the records of a copy, for `kcluster copy --mask`.
+"""This package replaces personal data in records, for `--mask` of `kcluster copy` and `consume`.
 
 masking      checks the rules against the topics, and applies them: begin here
 rules        reads the rule file

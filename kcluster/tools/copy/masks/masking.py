@@ -153,6 +153,11 @@ class Masks:
         for topic, part in itertools.product(topics, ("key", "value")):
             if not any(each == part for each, _ in topic.schema_ids):
                 self._try_schemas(topic, part, None)
+        return self.record_doubts(names)
+
+    def record_doubts(self, names: Collection[str]) -> list[Doubt]:
+        """Judge the rules again after further records. This sends no request to the registry."""
+        topics = map(self._topic, names)
         return [doubt for topic in topics for doubt in (*topic.doubts, *self._judge(topic))]
 
     def table_doubts(self, in_source: Collection[str], copied: Collection[str]) -> Iterator[Doubt]:
