@@ -27,8 +27,10 @@ class Decoder:
     """Makes the lines of `consume`. It calls `note` once, about the first key or value that
     names a schema and cannot be decoded."""
 
-    def __init__(self, client: RegistryClient, note: Callable[[str], None]) -> None:
-        self._values = values.Values(client)
+    def __init__(
+        self, client: RegistryClient, note: Callable[[str], None], *, is_patient: bool = False
+    ) -> None:
+        self._values = values.Values(client, is_patient=is_patient)
         self._note = note
         self._has_noted = False
 

@@ -71,6 +71,21 @@ def test_options_that_do_not_fit_a_share_group_are_refused_by_name(words: str, e
     assert (done.returncode, error in done.stderr) == (2, True)
 
 
+@pytest.mark.parametrize(
+    ("words", "error"),
+    [
+        ("--mask m.toml -g billing", "--mask and -g exclude each other"),
+        ("--mask m.toml --share g", "--mask and --share exclude each other"),
+        ("--mask m.toml --grep ann", "--mask and --grep exclude each other"),
+        ("--mask m.toml --isolation-level read_uncommitted", "read_uncommitted exclude each other"),
+        ("--strict", "--strict needs --mask"),
+    ],
+)
+def test_options_that_do_not_fit_masks_are_refused_by_name(words: str, error: str) -> None:
+    done = kcluster("consume", "orders", *words.split())
+    assert (done.returncode, error in done.stderr) == (2, True)
+
+
 def test_records_are_text_on_a_terminal_and_unchanged_in_a_pipe(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -6,13 +6,14 @@ import enum
 import shlex
 import sys
 from collections.abc import Callable, Sequence
-from contextlib import nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import typer
 
-from kcluster.basics.command_hints import naming, quoted
+from kcluster.basics.command_hints import is_saved, naming, quoted
 from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.kafka import where
 from kcluster.cli.framework.options import (
@@ -55,6 +56,15 @@ _GROUP_ERRORS = {
     ErrorCode.GROUP_MAX_SIZE_REACHED: "group {group} has reached its maximum number of members",
     ErrorCode.INVALID_GROUP_ID: "{group!r} cannot be the name of a group",
 }  # fmt: skip
+
+_NOT_WITH_MASK = {
+    "-g": "the group would commit records whose masked fields it has never got",
+    "--share": "the group would acknowledge records whose masked fields it has never got",
+    "--grep": "it searches the unmasked records, and its messages can quote them",
+    "--isolation-level read_uncommitted": "like a copy, it takes only committed records",
+}
+
+Change = Callable[[Sequence[ConsumerRecord]], Sequence[ConsumerRecord]]
 
 
 class Output(enum.StrEnum):
@@ -115,11 +125,18 @@ def consume(
         "Format of a record: %t topic, %p partition, %o offset, %k key, %s value,"
         " %T timestamp in ms, %h headers, %d delivery count, \\n newline, \\t tab.",
     ),
-    isolation_level: Isolation = option(
+    isolation_level: Isolation | None = option(
         "--isolation-level",
         "read_committed: leave out records of aborted transactions, and wait for the"
-        " end of open ones. read_uncommitted: print all records.",
-        Isolation.READ_UNCOMMITTED,
+        " end of open ones. read_uncommitted, the default without --mask: print all records.",
+    ),
+    mask: Path | None = option(
+        "--mask FILE", "Replace personal fields by the rules in this file, as kcluster copy does."
+    ),
+    strict: bool | None = option(
+        "--strict/--no-strict",
+        "Whether a rule of --mask that finds nothing, or a topic without a rule, is an error. By"
+        " default it is. With --strict, so is a table for a topic that is not read.",
     ),
     decode: Decodes = True,
     registry: RegistryUrl = None,
@@ -140,11 +157,15 @@ def consume(
     kcluster consume orders -g billing              # as a member of a group
     kcluster consume jobs --share workers           # as a member of a share group
     kcluster consume orders --grep customer-7 -e    # search the whole topic
+    kcluster consume orders --from -100 -e --mask masks.toml -o jsonl > orders.jsonl
     kcluster consume orders -f '%p %o %k %s\\n'
     """
     at = where(cluster, bootstrap)
     command = f"kcluster consume {' '.join(topics)}{at}"
     fields = None if template is None else parse_template(template)
+    is_uncommitted = isolation_level is Isolation.READ_UNCOMMITTED
+    _check_mask(mask, strict, (group, share, text, is_uncommitted or None))
+    default_level = Isolation.READ_UNCOMMITTED if mask is None else Isolation.READ_COMMITTED
     if share is not None:
         from kcluster.cli.records import consume_share
 
@@ -172,25 +193,33 @@ def consume(
     _check_grep(text, group, command, ignores_case=ignores_case)
     decoder, grep = None, None
     needs_schemas = decode and (fields is None or text is not None)
-    if (
-        needs_schemas
-        and (client := connection_options.registry(cluster, bootstrap, registry)) is not None
-    ):
+    needs_registry = needs_schemas or mask is not None
+    client = connection_options.registry(cluster, bootstrap, registry) if needs_registry else None
+    if needs_schemas and client is not None:
         from kcluster.registry import schema_records
 
-        decoder = schema_records.Decoder(client, output.note)
+        decoder = schema_records.Decoder(client, output.note, is_patient=mask is not None)
     if text is not None:
         grep = Grep(text, decoder.for_search() if decoder else None, ignores_case=ignores_case)
     line = _line_format(fields, decoder, is_json=output_format is Output.JSONL)
 
+    masking: AbstractContextManager[Change] = nullcontext(lambda taken: taken)
+    if mask is not None:
+        from kcluster.cli.records import consume_masked
+        from kcluster.tools.copy.request import Side
+
+        brokers = connection_options.target(cluster, bootstrap)
+        source = Side(cluster if is_saved() else bootstrap or cluster, brokers, client, at.strip())
+        masking = consume_masked.masking(source, topics, position, mask, strict=strict)
+
     def write(taken: Sequence[ConsumerRecord]) -> None:
-        output.raw(b"".join(map(line, taken)))
+        output.raw(b"".join(map(line, change(taken))))
 
     reading = Reading(
         topics, position, at, write, count, rate, exits_at_end=exit_at_end,
-        isolation=isolation_level, grep=grep,
+        isolation=isolation_level or default_level, grep=grep,
     )  # fmt: skip
-    with following(), options.reach(cluster, bootstrap) as transport:
+    with following(), options.reach(cluster, bootstrap) as transport, masking as change:
         try:
             if share is not None:
                 consume_share.prepare(reading, share, cluster, bootstrap, has_start=bool(start))
@@ -233,6 +262,16 @@ def _line_format(
 
 def _value_line(consumed: ConsumerRecord) -> bytes:
     return (consumed.record.value or b"") + b"\n"
+
+
+def _check_mask(mask: Path | None, strict: bool | None, given: Sequence[object]) -> None:
+    """Raise UsageError for options that do not fit. `given` has the values of the options in
+    `_NOT_WITH_MASK`, or None."""
+    if strict and mask is None:
+        raise InvalidInput("--strict needs --mask", "without rules, all records are unmasked")
+    for (name, why), value in zip(_NOT_WITH_MASK.items(), given, strict=True):
+        if mask is not None and value is not None:
+            raise InvalidInput(f"--mask and {name} exclude each other", why)
 
 
 def _check_grep(text: str | None, group: str | None, command: str, *, ignores_case: bool) -> None:

@@ -1,0 +1,225 @@
+"""`kcluster consume --mask` prints a fixture without personal data, or it fails."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import subprocess
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+import pytest
+
+from kcluster import Cluster
+from kcluster.client import Producer
+from kcluster.registry import values
+from kcluster.registry.client import Entry, RegistryClient
+from kcluster.tools.copy.masks.sampling import RECORDS_MAX
+from kcluster.tools.trials.plan import read_input
+from tests.support.commands import kcluster, program
+from tests.support.live.command_line import ok
+from tests.support.registry.served import record
+
+pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
+
+PRIVATE = "private.org"
+EMAIL = 'value.email = "email"'
+FITTING = b'{"email": "ann@private.org"}'
+RENAMED = b'{"mail": "ann@private.org"}'
+
+_numbers = itertools.count()
+
+
+@pytest.fixture(scope="module")
+def cluster(live_home: Path) -> Iterator[Cluster]:
+    with Cluster(brokers=1, schema_registry=True) as made:
+        yield made
+
+
+class Source:
+    """A new topic with one partition, and a file for its rules."""
+
+    def __init__(self, cluster: Cluster, file: Path) -> None:
+        self.cluster, self.file = cluster, file
+        self.name = f"orders{next(_numbers)}"
+        cluster.topic(self.name, partitions=1)
+
+    def write(self, contents: Iterable[bytes | None]) -> None:
+        with self.cluster.producer() as producer:
+            for value in contents:
+                producer.send(self.name, value)
+
+    def write_avro(self, field: str) -> None:
+        """Register a schema with this one field, and write a record with it."""
+        with RegistryClient(self.cluster.schema_registry_url) as registry:
+            ok("schema", "config", f"{self.name}-value", "--level", "NONE", "-c", self.cluster.name)
+            text = json.dumps(record("Order", **{field: "string"}))
+            entry = registry.register(f"{self.name}-value", Entry(text))
+            schema, _ = registry.parsed(entry)
+        self.write([values.encode(schema, entry.id, {field: f"ann@{PRIVATE}"})])
+
+    def consume(
+        self, rules: str, *options: str, start: str = "start", table: str = ""
+    ) -> subprocess.CompletedProcess[str]:
+        self.file.write_text(f'["{table or self.name}"]\n{rules}')
+        at = () if "-b" in options else ("-c", self.cluster.name)
+        form = () if {"-o", "-f"} & {*options} else ("-o", "jsonl")
+        words = ("--from", start, "-e", "--mask", str(self.file), *at, *form, *options)
+        return kcluster("consume", self.name, *words)
+
+    def produce(self, lines: str, topic: str, *options: str) -> None:
+        words = ("produce", topic, "-i", "jsonl", "-c", self.cluster.name, *options)
+        subprocess.run([*program(), *words], input=lines, text=True, check=True)
+
+
+@pytest.fixture
+def source(cluster: Cluster, tmp_path: Path) -> Source:
+    return Source(cluster, tmp_path / "mask.toml")
+
+
+def assert_masked(done: subprocess.CompletedProcess[str]) -> None:
+    assert done.returncode == 0, done.stderr
+    assert "@example.com" in done.stdout
+    assert PRIVATE not in done.stdout + done.stderr
+
+
+def assert_refused(done: subprocess.CompletedProcess[str], why: str) -> None:
+    assert (done.returncode, why in done.stderr) == (1, True), done.stderr
+    assert PRIVATE not in done.stdout + done.stderr
+
+
+def test_the_fixture_has_the_records_of_a_masked_copy_and_can_be_read_back(
+    source: Source, tmp_path: Path
+) -> None:
+    with source.cluster.producer() as producer:
+        for n in range(40):
+            value = json.dumps({"n": n, "email": f"{n}@{PRIVATE}"}).encode() if n % 9 else None
+            headers = [("user", f"{who}@{PRIVATE}".encode()) for who in "ab"] + [("id", b"\xff")]
+            producer.send(source.name, value, (10**9 + n).to_bytes(8), headers)
+    rules = f'{EMAIL}\nkey = "binary-integer"\nheader.user = "email"'
+    assert_masked(done := source.consume(rules))
+    assert source.consume(rules).stdout == done.stdout
+    with Cluster(brokers=1) as target:
+        target.copy(source.name, source=source.cluster.name, mask=source.file, strict=True)
+        copied = [(x.key, x.value, list(x.headers)) for x in target.topic(source.name).records()]
+    assert len(copied) == 40
+    back = source.cluster.topic(f"back-{source.name}", partitions=1)
+    source.produce(done.stdout, back.name)
+    assert [(x.key, x.value, list(x.headers)) for x in back.records()] == copied
+    (file := tmp_path / "orders.jsonl").write_text(done.stdout)
+    assert [(x.key, x.value, x.headers) for x in read_input("in", file).records] == copied
+
+
+@pytest.mark.parametrize("form", ["-o text", "-f %s", "-o jsonl --no-decode", "-o jsonl"])
+def test_each_format_masks_records_with_and_without_a_schema(source: Source, form: str) -> None:
+    source.write_avro("email")
+    source.write([FITTING])
+    assert_masked(source.consume(EMAIL, *form.split()))
+
+
+def test_a_fixture_with_a_schema_is_masked_in_both_forms_and_can_be_encoded_again(
+    source: Source, tmp_path: Path
+) -> None:
+    source.write_avro("email")
+    assert_masked(done := source.consume(EMAIL))
+    (file := tmp_path / "order.avsc").write_text(json.dumps(record("Other", email="string")))
+    source.produce(done.stdout, back := f"back-{source.name}", "--schema", str(file))
+    printed = ok("consume", back, "--from", "start", "-e", "-c", source.cluster.name)
+    assert json.loads(printed) == json.loads(done.stdout)["decoded"]
+
+
+@pytest.mark.parametrize("option", ["--strict", "--no-strict"])
+def test_records_with_a_schema_are_refused_without_their_registry(
+    source: Source, option: str
+) -> None:
+    source.write_avro("email")
+    done = source.consume(EMAIL, option, "-b", source.cluster.bootstrap)
+    assert_refused(done, "try: --registry URL")
+    assert not done.stdout
+
+
+def test_likely_mistakes_are_refused_also_with_no_strict(source: Source) -> None:
+    source.write([FITTING])
+    assert_refused(source.consume('value.mail = "email"', "--no-strict"), "similar field")
+    assert_refused(source.consume(EMAIL, "--no-strict", table=source.name[1:]), "similar topic")
+    source.write_avro("email")
+    source.write_avro("contact")
+    assert_refused(source.consume(EMAIL, "--no-strict"), "may be value.contact")
+
+
+@pytest.mark.parametrize(
+    ("rules", "table", "why"),
+    [
+        ('value.phone = "digits"', "", "names no field"),
+        (EMAIL, "payments", "it has no rule"),
+    ],
+)
+def test_a_doubt_is_refused_by_default_and_is_a_warning_with_no_strict_even_if_quiet(
+    source: Source, rules: str, table: str, why: str
+) -> None:
+    source.write([FITTING])
+    assert_refused(source.consume(rules, table=table), why)
+    done = source.consume(rules, "--no-strict", "-q", table=table)
+    assert (done.returncode, why in done.stderr, "unmasked" in done.stderr) == (0, True, True)
+
+
+def test_a_table_for_another_topic_is_refused_only_with_strict(source: Source) -> None:
+    source.write([FITTING])
+    rules = f"{EMAIL}\n[payments]\n{EMAIL}"
+    assert_masked(source.consume(rules))
+    assert_refused(source.consume(rules, "--strict"), "[payments] matches no topic")
+
+
+def test_a_key_or_header_that_repeats_a_masked_field_gets_one_warning(source: Source) -> None:
+    with source.cluster.producer() as producer:
+        producer.send(source.name, FITTING, b"ann@private.org", [("email", b"other")])
+    assert source.consume(EMAIL, "-q").stderr.count("no rule: key, header.email") == 1
+
+
+@pytest.mark.parametrize(
+    ("odd", "option", "why"),
+    [
+        (RENAMED, "--strict", "records have value.mail"),
+        (b"ann@private.org", "--no-strict", f"the value at offset {RECORDS_MAX} of"),
+    ],
+)
+def test_a_record_outside_the_sample_ends_the_output_before_it_is_printed(
+    source: Source, odd: bytes, option: str, why: str
+) -> None:
+    source.write([*[FITTING] * RECORDS_MAX, odd, *[FITTING] * RECORDS_MAX])
+    assert_refused(done := source.consume(EMAIL, option), why)
+    assert "the output is incomplete" in done.stderr
+
+
+def test_old_records_do_not_prove_a_rule_for_the_newest_ones(source: Source) -> None:
+    source.write([FITTING, *[RENAMED] * RECORDS_MAX])
+    assert_refused(source.consume(EMAIL, "--no-strict", start="-10"), "similar field value.mail")
+
+
+def test_aborted_records_are_left_out(source: Source) -> None:
+    with Producer(cluster=source.cluster.name, transactional_id=source.name) as producer:
+        with pytest.raises(KeyError), producer.transaction():
+            producer.send(source.name, FITTING)
+            producer.flush()
+            raise KeyError
+        with producer.transaction():
+            producer.send(source.name, FITTING)
+    assert_masked(done := source.consume(EMAIL))
+    assert [json.loads(line)["offset"] for line in done.stdout.splitlines()] == [2]
+
+
+@pytest.mark.parametrize(
+    ("topic", "why"), [("_schemas", "cannot be copied"), ("missing", "has no topic missing")]
+)
+def test_internal_and_missing_topics_are_refused(source: Source, topic: str, why: str) -> None:
+    source.file.write_text('["*"]\nvalue = "keep"')
+    done = kcluster("consume", topic, "--mask", str(source.file), "-c", source.cluster.name)
+    assert (done.returncode != 0, why in done.stderr, done.stdout) == (True, True, "")
+
+
+@pytest.mark.parametrize("file", ["", "missing.toml"])
+def test_a_rule_file_that_cannot_be_read_is_an_error(source: Source, file: str) -> None:
+    source.write([FITTING])
+    words = ("--from", "start", "-e", "--mask", file, "-c", source.cluster.name)
+    done = kcluster("consume", source.name, *words)
+    assert (done.returncode, done.stdout) == (2, "")
