@@ -211,6 +211,7 @@ def test_other_records_and_more_partitions_are_refused_before_anything_is_writte
     for name, count in ((fewer, 1), (more, 3), (taken, 2)):
         laptop.create_topic(name, count)
     write(LAPTOP, taken, range(1))
+    laptop.committed("any")  # Reading offsets, as the plan does, creates `__consumer_offsets`.
     before = state(laptop)
     done = kcluster("copy", "-c", PROD, "--to", LAPTOP, fewer, more, taken)
     assert done.returncode == 1
