@@ -50,10 +50,10 @@ def serve(name: str, *, is_shared: bool = False) -> None:
     session = _Session()
     ending = handling(ENDING_SIGNALS, session.interrupt)
     with suppress(KeyboardInterrupt, BrokenPipeError), ending, ExitStack() as stack:
+        threading.Thread(target=session.read, args=(os.dup(0),), daemon=True).start()
         if is_shared:
             lock = stack.enter_context((directory / "logs" / "attached.lock").open("w"))
             fcntl.flock(lock, fcntl.LOCK_EX)
-        threading.Thread(target=session.read, args=(os.dup(0),), daemon=True).start()
         os.dup2(stack.enter_context(open(os.devnull)).fileno(), 0)  # noqa: PTH123
         ready = {"name": name, "bootstrap": file.bootstrap, "directory": str(directory)}
         output.document(json.dumps({"schema": 1, **ready, "environment": environment}))

@@ -305,7 +305,7 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
         image = self.image()
         reset(image, self.own_admin)
         if self.security.mechanisms:
-            security.reset_users(image, self.own_admin, self.security_dir)
+            security.reset_users(image, self.own_admin, self.security_dir, project.users)
         if self.security.has_tls:
             file = self._file()
             certificates.prepare(

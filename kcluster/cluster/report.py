@@ -13,7 +13,7 @@ from kcluster.errors import KclusterError
 from kcluster.observe.snapshot import ClusterSnapshot
 
 EVENTS_MAX: Final = 30
-"""How many of the last events a report has."""
+"""How many events a report has: the kills and faults, and the last of the others."""
 
 PARTITIONS_MAX: Final = 30
 """How many partitions a report has."""
@@ -26,16 +26,20 @@ def report_lines(cluster: RunningCluster, since_ns: int, copies: Path | None) ->
         lines = list(_state(cluster.status()))
     except KclusterError as error:
         lines = [f"its state is not known: {error}"]
-    # Elections and changes of the ISR tell the same as events of the type `role`.
+    # Elections and changes of the ISR tell the same as events of the type `role`. The many ISRs of
+    # internal topics would displace the other events.
     events = [
         event
         for event in cluster.events()
         if event.monotonic_ns >= since_ns and event.type != "role"
+        if not (event.type == "isr" and event.topic.startswith("__"))
     ]
     since_ns = since_ns or min((event.monotonic_ns for event in events), default=0)
-    shown = f", the last {EVENTS_MAX} of {len(events)}" if len(events) > EVENTS_MAX else ""
+    # Kills and faults explain the other events, so they are the last to be left out.
+    kept = sorted(events, key=lambda event: event.type in ("chaos", "fault"))[-EVENTS_MAX:]
+    shown = f", {EVENTS_MAX} of {len(events)}" if len(events) > EVENTS_MAX else ""
     lines += ["", f"events since the start of the test{shown}:" if events else "no events"]
-    for event in events[-EVENTS_MAX:]:
+    for event in sorted(kept, key=lambda event: event.seq):
         after_s = (event.monotonic_ns - since_ns) / 1e9
         lines.append(f"{after_s:+8.3f} s  {event.type:<10} {event.subject:<16} {event.text}")
     logs = cluster.directory / "logs"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
@@ -121,11 +122,16 @@ def show_certificate(security_dir: Path, cluster: ClusterFile, kind: str) -> Non
     )
 
 
-def reset_users(image: ClusterImage, admin: Admin, security_dir: Path) -> None:
-    """Remove all users but `admin`, who gets the password in its file again."""
-    for user in image.credentials.keys() - {ADMIN}:
+def reset_users(
+    image: ClusterImage, admin: Admin, security_dir: Path, declared: Iterable[str]
+) -> None:
+    """Remove all users but `admin` and the `declared` ones, who get the passwords in their files
+    again. So their clients keep working."""
+    kept = {ADMIN, *declared}
+    for user in image.credentials.keys() - kept:
         admin.delete_user_scram_credentials(user)
         delete_password(security_dir, user)
-    password = read_password(security_dir, ADMIN)
-    if password is not None and not is_password(image, ADMIN, password):
-        set_password(admin, security_dir, ADMIN, password)
+    for user in kept:
+        password = read_password(security_dir, user)
+        if password is not None and not is_password(image, user, password):
+            set_password(admin, security_dir, user, password)

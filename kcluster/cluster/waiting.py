@@ -83,20 +83,26 @@ class WaitingMethods(ClientMethods):
 
         return self._wait(stable, timeout)
 
-    def wait_for_no_lag(self, group: str, timeout: float | None = None) -> Group:
-        """Wait until the group has committed all records of the topics that it reads. The marker of
-        a transaction and aborted records are no lag. A group that reads nothing yet has lag."""
-        admin = self.own_admin
+    def wait_for_no_lag(
+        self, group: str, timeout: float | None = None, *, topics: Iterable[str] = ()
+    ) -> Group:
+        """Wait until the group has committed all records of its topics: those in which it has
+        offsets or is seen to have partitions, and `topics`. The marker of a transaction and aborted
+        records are no lag. A group that reads nothing yet has lag."""
+        admin, known = self.own_admin, {topics} if isinstance(topics, str) else {*topics}
+        named = frozenset(known)
 
         def caught_up(image: ClusterImage) -> Group | str:
             found = next(iter(admin.describe_groups([group])), None)
             if found is None or not found.partitions:
                 return f"group {group} reads no partition"
+            if missing := named - image.topics.keys():
+                return f"there is no topic {min(missing)}"
+            known.update(each.topic for each in found.partitions)
             if found.state not in ("Stable", "Empty"):
                 return f"group {group} is {found.state}"
             rows = {TopicPartition(each.topic, each.partition): each for each in found.partitions}
-            topics = {tp.topic for tp in rows}
-            partitions = [tp for tp in roles.partition_states(image) if tp.topic in topics]
+            partitions = [tp for tp in roles.partition_states(image) if tp.topic in known]
             behind, is_known = [], False
             for tp, end in sorted(admin.offsets(partitions).items()):
                 row = rows.get(tp)

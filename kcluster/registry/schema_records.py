@@ -112,7 +112,16 @@ def topic_encoder(client: RegistryClient, topic: str) -> Callable[[Input], Input
     subject TOPIC-key or TOPIC-value."""
     subjects, known = {part: f"{topic}-{part}" for part in ("key", "value")}, client.subjects()
     schemas = {part: (name, None) for part, name in subjects.items() if name in known}
-    return record_encoder(client, topic, schemas, lambda note: None)
+    encode = record_encoder(client, topic, schemas, lambda note: None)
+
+    def checked(record: Input) -> Input:
+        for part, decoded in (("key", record.key_decoded), ("value", record.decoded)):
+            if decoded and part not in schemas:
+                what = f"line {record.number} needs the subject {subjects[part]}"
+                raise InvalidInput(what, f"its {part} has the id of a schema in another registry")
+        return encode(record)
+
+    return checked
 
 
 def _entry(client: RegistryClient, name: str, subject: str, note: Callable[[str], None]) -> Entry:

@@ -26,6 +26,7 @@ EVERYTHING = f"""{ORDERS}
 config.cleanup.policy = "compact"
 [users.alice]
 password = "only-for-tests"
+[users.random]
 [[acls]]
 user = "alice"
 operations = ["read", "write"]
@@ -104,7 +105,15 @@ def test_a_cluster_gets_everything_once_and_a_reset_and_an_export_keep_it() -> N
         applied(cluster, EVERYTHING)
         assert (state(cluster), exported(cluster)) == (before, first)
         cluster.topic("other"), cluster.add_user("bob"), cluster.topic("orders").send("more")
+        password = cluster.client_settings("random").password
         assert kcluster("reset", "-c", cluster.name).returncode == 0
+        assert cluster.client_settings("random").password == password
+        partial = kcluster("config", "export", "-c", cluster.name, "--user", "alice")
+        assert (partial.returncode, [*tomllib.loads(partial.stdout)["topics"]]) == (10, ["orders"])
+        Path("foreign.jsonl").write_text('{"value_base64": "AAAAAAEC", "decoded": {"n": 1}}')
+        with pytest.raises(UsageError, match="needs the subject foreign-value"):
+            applied(cluster, '[topics.foreign]\nrecords = "foreign.jsonl"')
+        cluster.reset()
         assert (exported(cluster), len(cluster.topic("orders").records())) == (first, 3)
     describe(first)
     with Cluster(1) as copy:
@@ -141,6 +150,9 @@ def test_records_keep_partitions_and_timestamps_only_where_they_fit(plain: Clust
     assert {(each.partition, each.timestamp) for each in plain.topic("kept").records()} == {
         (1, 1000)
     }
+    Path("plain.txt").write_text("a\nb\nc")
+    applied(plain, '[topics.spread]\npartitions = 3\nrecords = "plain.txt"')
+    assert {each.partition for each in plain.topic("spread").records()} == {0, 1, 2}
     records = plain.topic("one").records(3)
     assert all(each.timestamp > (time.time() - 3600) * 1000 for each in records)
 

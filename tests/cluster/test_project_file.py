@@ -48,6 +48,7 @@ MISTAKES = [
     ('[[acls]]\nuser = "a"\noperations = ["read"]', 1, "exactly one of"),
     ('[[acls]]\nuser = "a"\ngroup = "a"\noperations = [\n"write",\n]', 4, "not an operation"),
     ('[[acls]]\nuser = "a"\noperations = ["all"]\ntopic = "a"\nhost = "pc"', 5, "IP address"),
+    ('[[acls]]\nuser = "a"\noperations = ["all"]\ntopic = "*.a"', 4, "only end a name"),
     ('[[quotas]]\nuser = "a"\nrequest_percentage = 1\n[[quotas]]\nuser = "b"', 4, "incomplete"),
     ('[[schemas]]\nsubject = "b"', 1, "either path"),
     ('[[schemas]]\npath = "missing.avsc"', 2, "there is no file"),
@@ -83,6 +84,22 @@ def test_files_are_read_as_editors_save_them(encoding: str, end: str) -> None:
     assert [each.value for each in project.records["a"]] == ["ä".encode(), b"b"]
     with pytest.raises(UsageError, match="line 4: unknown key"):
         project_of(written(f"{text}size = 1{end}", encoding))
+
+
+@pytest.mark.parametrize(
+    ("content", "said"),
+    [
+        ('[\n{"a": 1},\n{"a": 2}\n]', "JSON document"),
+        ('[{"a": 1}, {"a": 2}]', "JSON document"),
+        ('{\n"value": 1\n}', "JSON document"),
+        ('# orders\n{"value": 1}\n{"value": 2}', "line 1 is not a record"),
+        ('{"key": "a", "value": 1, "header": {}}', "line 1 is not a record"),
+    ],
+)
+def test_a_file_that_only_resembles_lines_of_records_is_refused(content: str, said: str) -> None:
+    Path("a.json").write_text(content)
+    with pytest.raises(UsageError, match=said):
+        project_of(written('[topics.a]\nrecords = "a.json"'))
 
 
 def test_an_acl_has_prefixes_hosts_and_denials() -> None:

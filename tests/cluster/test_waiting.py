@@ -50,7 +50,11 @@ def test_a_group_has_lag_until_it_has_committed_each_partition(cluster: Cluster)
         code, said = wait(cluster, "group g --no-lag --timeout 0s")
         assert (code, missing in said) == (124, True), said
     cluster.own_admin.commit("g", {SECOND: 1})
-    assert wait(cluster, "group g --no-lag") == (0, "group g has 0 members and no lag\n")
+    assert wait(cluster, "group g --no-lag") == (0, "group g has 0 members, and no lag in orders\n")
+    cluster.topic("unread").send("x")
+    for topic, missing in (("unread", "unread-0 at no offset of 1"), ("typo", "no topic typo")):
+        code, said = wait(cluster, f"group g --no-lag --topic {topic} --timeout 0s")
+        assert (code, missing in said) == (124, True), said
 
 
 def test_only_committed_records_count_and_an_open_transaction_is_lag(cluster: Cluster) -> None:

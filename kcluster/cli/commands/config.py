@@ -66,6 +66,10 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
     \b
     kcluster config show
     """
+    from kcluster.cluster.project.file import project_of
+
+    if project := project_of(file=True):
+        output.note(f"{defaults.PROJECT_FILE} describes {project}")
     found = sorted(map(_without_password, _values()))
     if output_format is Format.JSON:
         rows = [{"key": v.key, "value": v.value, "from": v.source} for v in found]
@@ -73,7 +77,7 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
     elif found:
         rows_shown = [[v.key, _plain(v.value), v.source] for v in found]
         output.table(["KEY", "VALUE", "FROM"], rows_shown, is_whole=True)
-    else:
+    elif not project:
         output.note("no values are set; kcluster config path shows which files can set them")
 
 
@@ -113,9 +117,10 @@ def export(
 
     They have its topics, users, ACLs, quotas and latest schemas, but no passwords and no records.
     The cluster can be any Kafka. The exit code is 10 if it has refused to reveal one of these.
+    Kafka hides the topics that a user may not describe, so they are missing without a word.
 
     \b
-    kcluster config export >> kcluster.toml
+    kcluster config export
     kcluster config export -b kafka.example.com:9092 --client-config client.properties
     """
     from contextlib import nullcontext
@@ -129,21 +134,18 @@ def export(
     ):
         text, is_complete = tables_of(admin, client, output.note)
     if text:
-        output.document(f"\n{text}")
+        output.document(text)
     else:
         output.note("the cluster has no topics, users, ACLs, quotas or schemas")
     return 0 if is_complete else EXIT_UNHEALTHY
 
 
 def _values() -> Iterator[Value]:
-    from kcluster.cluster.project.file import project_of
-
     root = loader.commands()
     values = defaults.read(defaults.files())
     defaults.name_variables(root)
     for name in root.commands:
         defaults.default_map(root, name, values)
-    project_of(file=True)
     from_environment = dict(_environment(root))
     for keys, (value, file) in values.items():
         key = ".".join(keys)

@@ -64,6 +64,9 @@ def group(
         "--members N", "Wait until it is stable with this number of members (1 by default).", min=0
     ),
     no_lag: bool = flag("--no-lag", "Wait until it has committed all records of its topics."),
+    topic: list[str] | None = option(
+        "--topic NAME", "For --no-lag: count this topic, even if the group has no offset in it."
+    ),
     cluster: ClusterName = DEFAULT_CLUSTER,
     timeout: Timeout = None,
     output_format: OutputFormat = Format.TABLE,
@@ -74,13 +77,19 @@ def group(
     kcluster wait group billing --members 2
     kcluster wait group billing --no-lag --timeout 1m
     """
+    no_lag = no_lag or bool(topic)
     with _attached(cluster, timeout) as (running, seconds):
         if members is not None or not no_lag:
             found = running.wait_for_group(name, 1 if members is None else members, seconds)
         if no_lag:
-            found = running.wait_for_no_lag(name, seconds)
-    text = f"group {name} has {counted(len(found.members), 'member')}{' and no lag' * no_lag}"
-    _show(output_format, text, group=name, state=found.state, members=len(found.members))
+            found = running.wait_for_no_lag(name, seconds, topics=topic or ())
+    count, topics = (
+        len(found.members),
+        sorted({*(topic or ()), *(p.topic for p in found.partitions)}),
+    )
+    text = f"group {name} has {counted(count, 'member')}"
+    text += f", and no lag in {', '.join(topics)}" * no_lag
+    _show(output_format, text, group=name, state=found.state, members=count, topics=topics)
 
 
 @app.command()

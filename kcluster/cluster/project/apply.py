@@ -19,6 +19,7 @@ from kcluster.cluster.project import tables as t
 from kcluster.cluster.project.file import Project, quota_values
 from kcluster.core.metadata.quotas import CLIENT_ID, USER
 from kcluster.errors import ApiError, InvalidInput, Unhealthy, UsageError
+from kcluster.observe.files.jsonl import Input
 
 if TYPE_CHECKING:
     from kcluster.registry.client import RegistryClient
@@ -56,7 +57,8 @@ def apply(project: Project, cluster: ClientMethods, note: Note) -> None:
 def _apply_security(project: Project, cluster: ClientMethods, note: Note) -> None:
     admin = cluster.own_admin
     if project.users and set(WITH_PASSWORD).isdisjoint(cluster.security.mechanisms):
-        note(f"the users of {project.path} are left out: the cluster has no passwords")
+        refused = "; without --no-acls, it refuses clients" * cluster.security.has_acls
+        note(f"the users of {project.path} are left out: the cluster has no passwords{refused}")
     elif project.users:
         image = cluster.image()
         for name, user in project.users.items():
@@ -206,16 +208,24 @@ def _write(
 
         records = [*map(topic_encoder(registry, topic), records)]
     fits = all((each.partition or 0) < partitions for each in records)
+
+    def partition(record: Input) -> int | None:
+        if fits and record.partition is not None:
+            return record.partition
+        return record.number % partitions if record.key is None else None
+
     has_times = any(each.timestamp_ms is not None for each in records)
     keeps = has_times and _keeps_all({c.name: c.value for c in cluster.own_admin.configs(topic)})
     producer = cluster.own_producer
     sent = [
         producer.send(
-            topic, each.value, each.key, each.headers, partition=each.partition if fits else None,
+            topic, each.value, each.key, each.headers, partition=partition(each),
             timestamp_ms=each.timestamp_ms if keeps else None,
         )
         for each in records
     ]  # fmt: skip
+    with suppress(ApiError):  # The error of a record is raised below, with its line.
+        producer.flush()
     for record, delivery in zip(records, sent, strict=True):
         try:
             producer.wait(delivery)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from graphlib import TopologicalSorter
 from typing import TYPE_CHECKING, Any
 
@@ -17,7 +17,7 @@ from kcluster.cluster.project import tables as t
 from kcluster.cluster.security import RESOURCES
 from kcluster.config.topics import check_topic_config
 from kcluster.core.metadata.quotas import CLIENT_ID, USER
-from kcluster.errors import ApiError, ErrorCode
+from kcluster.errors import ApiError, ErrorCode, UsageError
 from kcluster.supervisor_client.passwords import ADMIN
 from kcluster.wire.acl import EVERYTHING, USER_PREFIX, Acl, Pattern, Permission
 
@@ -29,22 +29,31 @@ Entry = tuple[str, t.Table] | str
 """A heading with its table, or a sentence about something that the file cannot say."""
 
 
+class Hidden(str):
+    """Names something that the cluster has refused to reveal."""
+
+
 def export(
     admin: Admin, registry: RegistryClient | None, note: Callable[[str], None]
 ) -> tuple[str, bool]:
     """Returns the text, and whether the cluster has revealed everything. What is left out stands in
     a comment, and `note` gets it too."""
-    parts = {"topics": _topics, "users": _users, "ACLs": _acls, "quotas": _quotas}
+    parts: dict[str, Iterable[Entry]] = {
+        "topics": _topics(admin),
+        "users": _users(admin),
+        "ACLs": _acls(admin),
+        "quotas": _quotas(admin),
+        "schemas": _schemas(registry) if registry else (),
+    }
     entries: list[Entry] = []
-    is_complete = True
     for name, part in parts.items():
         try:
-            entries += part(admin)
+            entries += part
         except ApiError as error:
             if error.code not in (ErrorCode.SECURITY_DISABLED, ErrorCode.UNSUPPORTED_VERSION):
-                entries.append(f"{name}, because they cannot be read ({error.code.name})")
-                is_complete = False
-    entries += _schemas(registry) if registry else ()
+                entries.append(Hidden(f"{name} ({error.code.name})"))
+        except UsageError as error:
+            entries.append(Hidden(f"{name} ({error.what})"))
     texts = []
     for entry in entries:
         if isinstance(entry, str):
@@ -52,15 +61,19 @@ def export(
             texts.append(f"# left out: {_quoted(entry)[1:-1]}")
         else:
             texts.append("\n".join(_lines(*entry)))
-    return "\n\n".join(texts), is_complete
+    return "\n\n".join(texts), not any(isinstance(each, Hidden) for each in entries)
 
 
 def _topics(admin: Admin) -> Iterator[Entry]:
     for topic in sorted(admin.topics(), key=lambda each: each.name):
         if topic.name == "_schemas":
             continue
-        config = {}
-        for each in admin.configs(topic.name):
+        config, described = {}, []
+        try:
+            described = admin.configs(topic.name)
+        except ApiError as error:
+            yield Hidden(f"the settings of topic {topic.name} ({error.code.name})")
+        for each in described:
             # The throttles of a reassignment name brokers of this cluster.
             if each.source == "topic" and each.value is not None and "throttled" not in each.name:
                 try:

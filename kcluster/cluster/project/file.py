@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from kcluster.basics.command_hints import COMMANDS, PROJECT_FILE
-from kcluster.basics.model import similar_names
+from kcluster.basics.model import counted, similar_names
 from kcluster.cluster.project import tables as t
 from kcluster.cluster.security import RESOURCES, acl_for
 from kcluster.config.topics import check_topic_config
@@ -64,6 +64,18 @@ class Project:
 
     def __bool__(self) -> bool:
         return any((self.topics, self.users, self.acls, self.quotas, self.schemas))
+
+    def __str__(self) -> str:
+        """Such as "2 topics, 100 records, 1 user"."""
+        counts = {
+            "topic": len(self.topics),
+            "record": sum(map(len, self.records.values())),
+            "user": len(self.users),
+            "ACL": sum(map(len, self.acls)),
+            "quota": len(self.quotas),
+            "schema table": len(self.schemas),
+        }
+        return ", ".join(counted(count, name) for name, count in counts.items() if count)
 
     def beside(self, path: str) -> Path:
         """A path in the file is relative to the file."""
@@ -125,7 +137,7 @@ class Project:
         for key, value in values.items():
             field, why = fields.get(key.lower().replace("-", "_")), _choices(key, fields)
             if kind is t.TopicTable and ("." in key or isinstance(value, dict)):
-                why += "; a setting stands below config, and a topic with a dot needs quotes"
+                why = "a setting stands below config, and a topic with a dot needs quotes"
             self._require(field, [*keys, key], f"unknown key {key}", why)
             assert field is not None
             try:
@@ -160,6 +172,9 @@ class Project:
         why = "brokers know the address of a client, and not the name of its host"
         is_host = table.host == EVERYTHING or _is_address(table.host)
         self._require(is_host, ["acls", index, "host"], "host is not an IP address", why)
+        if kind == "topic" and name != EVERYTHING:
+            is_name, why = not topic_name_problem(name.removesuffix("*")), "* can only end a name"
+            self._require(is_name, ["acls", index, kind], f"no topic has a name like {name}", why)
         resource = RESOURCES[kind], CLUSTER_NAME if table.cluster else name
         permission = Permission.DENY if table.deny else Permission.ALLOW
         with self.at("acls", index, "operations"):

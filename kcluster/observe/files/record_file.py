@@ -18,8 +18,8 @@ FILE_BYTES_MAX: Final = 16 << 20
 
 
 def read_records(path: Path, least: int, hint: str = "") -> list[jsonl.Input]:
-    """Read lines as `consume -o jsonl` prints them. If the first line is not of that kind, each
-    line is a value. Raises InvalidInput, also for fewer than `least` records."""
+    """Read lines as `consume -o jsonl` prints them. Unless the first line or most lines are of that
+    kind, each line is a value. Raises InvalidInput, also for fewer than `least` records."""
     try:
         with path.open("rb") as stream:
             content = stream.read(FILE_BYTES_MAX + 1)
@@ -33,16 +33,25 @@ def read_records(path: Path, least: int, hint: str = "") -> list[jsonl.Input]:
     lines = [(line, number) for number, line in numbered if line.strip()]
     try:
         if reader.problem is not None:
-            raise reader.problem
+            raise reader.problem.reworded(hint="saving the file as UTF-8")
+        first = lines[0][0].strip() if lines else b""
+        if first in (b"[", b"{", b"[{") or (len(lines) == 1 and first.startswith(b"[{")):
+            why = "write each record on its own line, as jq -c does; for an array, jq -c '.[]'"
+            raise InvalidInput("it is a JSON document, and not one record in each line", why)
         if not least <= len(lines) <= RECORDS_MAX:
             why = f"it needs between {least} and {RECORDS_MAX:,}; a few hundred are best"
             raise InvalidInput(f"it has {counted(len(lines), 'record')}", why)
-        names = (json_object(lines[0][0]) or {}).keys()
-        if names & {"value", "value_base64"} and names <= {*jsonl.FIELDS}:
+        if _is_record(first) or 2 * sum(_is_record(line) for line, _ in lines) >= len(lines):
             return [jsonl.parsed(*each) for each in lines]
     except UsageError as error:
         raise error.reworded(f"{path}: {error.what}") from None
     return [jsonl.Input(number, line) for line, number in lines]
+
+
+def _is_record(line: bytes) -> bool:
+    """With a key and a value, a line with an unknown field is a record that has a mistake."""
+    names = (json_object(line) or {}).keys() if b'"value' in line else set()
+    return bool(names & {"value", "value_base64"}) and ("key" in names or names <= {*jsonl.FIELDS})
 
 
 def json_object(text: bytes) -> dict[str, Any] | None:
