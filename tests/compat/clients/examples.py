@@ -19,10 +19,11 @@ from typing import NamedTuple
 
 import psutil
 
-from tests.support.pages import ROOT
+from tests.support.pages import DOCS, ROOT
 
 EXAMPLES = ROOT / "examples"
-BUILT = ("node_modules", "target", "go.sum", "package-lock.json")
+GUIDE = DOCS / "other-languages.md"
+BUILT = ("node_modules", "target", "package-lock.json")
 """A developer who has run an example in its own folder has these there."""
 
 LINES_MAX = 200
@@ -126,12 +127,34 @@ def check_a_kill_leaves_nothing(command: Sequence[str], folder: Path) -> None:
             _kill(processes)
 
 
+def follow_the_guide(heading: str, folder: Path) -> None:
+    """Run the commands under this heading of the guide. Any other block is a file, whose first line
+    is a comment with its name."""
+    section = GUIDE.read_text("utf-8").split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    found = re.findall(r"^```(\w+).*?\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
+    assert found
+    for language, text in found:
+        if language == "sh":
+            assert run(["sh", "-ec", text], folder, CLONE=str(ROOT)).exit_code == 0
+        else:
+            file = folder / text.split()[1]
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(text, "utf-8")
+
+
+def replace_in(file: Path, old: str, new: str) -> None:
+    text = file.read_text("utf-8")
+    assert text.count(old) == 1
+    file.write_text(text.replace(old, new), "utf-8")
+
+
 @contextlib.contextmanager
 def _started(
     command: Sequence[str], folder: Path, variables: dict[str, str]
 ) -> Iterator[tuple[subprocess.Popen[bytes], Path]]:
     """The process, and the file with its output. The end of the block ends all that still runs."""
-    environment = {**os.environ, "NO_COLOR": "1", **variables}
+    # The report of a failed test copies log files to TMPDIR, where pytest should delete them.
+    environment = {**os.environ, "NO_COLOR": "1", "TMPDIR": str(folder.parent), **variables}
     if "KCLUSTER_BIN" not in variables:
         environment.pop("KCLUSTER_BIN", None)  # `tests/conftest.py` has put ours on the PATH.
     log = folder / "output.log"
