@@ -1,0 +1,199 @@
+// Package kcluster gives a test a Kafka-compatible cluster that it can break. Copy this file into
+// your module; it needs only the standard library and the program kcluster. The tests of a package
+// share one cluster, which ends with their process because its standard input closes then.
+package kcluster
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+const installHint = `To install kcluster, run this in a clone of its repository:
+    uv tool install ".[all]"
+The package of that name on PyPI is another project.
+If the program is not on the PATH of the tests, set KCLUSTER_BIN to its full path.`
+
+// TurnTimeout is the longest time that a test waits while other tests have the cluster.
+var TurnTimeout = 5 * time.Minute
+
+var (
+	turn    = make(chan struct{}, 1) // It is full while a test has the cluster.
+	mutex   sync.Mutex               // It guards the variables below, and the pipes.
+	owner   string                   // This is the name of the test that has the cluster.
+	running *process
+)
+
+// Cluster belongs to one test. A command that fails ends that test, as t.Fatal does.
+type Cluster struct {
+	Name        string            // With it, `kcluster top -c NAME` shows the cluster.
+	Bootstrap   []string          // Each broker has one address, host:port.
+	Environment map[string]string // A service finds the cluster by these variables.
+	t           testing.TB
+}
+
+// Start resets the cluster to what kcluster.toml describes, and reserves it until the test and its
+// later cleanups have ended. Parallel tests take turns, so call t.Parallel first. A subtest of a
+// test that has the cluster gets it without a reset.
+func Start(t testing.TB) *Cluster {
+	t.Helper()
+	mutex.Lock()
+	isOwner := owner != "" && strings.HasPrefix(t.Name()+"/", owner+"/")
+	mutex.Unlock()
+	if !isOwner {
+		select {
+		case turn <- struct{}{}:
+			t.Cleanup(func() { t.Helper(); release(t) })
+		case <-time.After(TurnTimeout):
+			t.Fatalf("another test has kept the cluster for %v; does it call t.Parallel after"+
+				" kcluster.Start, or have parallel subtests?", TurnTimeout)
+		}
+	}
+	mutex.Lock()
+	defer mutex.Unlock()
+	if !isOwner {
+		if err := reset(); err != nil {
+			t.Fatal(err)
+		}
+		owner = t.Name()
+	}
+	return &Cluster{running.Name, strings.Split(running.Bootstrap, ","), running.Environment, t}
+}
+
+// Run runs any command of kcluster, such as Run("produce", "orders", "book"), and returns its output.
+func (c *Cluster) Run(words ...string) string { c.t.Helper(); return c.run(words) }
+
+// Kill runs `kcluster kill-broker`, as in Kill("--leader-of", "orders-0", "--wait", "elected").
+func (c *Cluster) Kill(words ...string) { c.t.Helper(); c.run(words, "kill-broker") }
+
+// Fault runs `kcluster fault`, as in Fault("link", "1-2"), and returns the number of the fault.
+func (c *Cluster) Fault(words ...string) string {
+	c.t.Helper()
+	var shown struct {
+		Faults []struct{ Number json.Number }
+	}
+	output := c.run([]string{"-o", "json"}, append([]string{"fault"}, words...)...)
+	if json.Unmarshal([]byte(output), &shown) != nil || len(shown.Faults) == 0 {
+		return ""
+	}
+	return shown.Faults[0].Number.String()
+}
+
+// Heal ends the faults with these numbers, or all faults.
+func (c *Cluster) Heal(numbers ...string) { c.t.Helper(); c.run(numbers, "heal") }
+
+// Clock runs `kcluster clock`, as in Clock("advance", "8d"). Later tests keep the new time.
+func (c *Cluster) Clock(words ...string) { c.t.Helper(); c.run(words, "clock") }
+
+// Wait runs `kcluster wait`, as in Wait("group", "billing", "--no-lag").
+func (c *Cluster) Wait(words ...string) { c.t.Helper(); c.run(words, "wait") }
+
+func (c *Cluster) run(words []string, before ...string) string {
+	c.t.Helper()
+	mutex.Lock()
+	defer mutex.Unlock()
+	output, err := running.ask(append(before, words...)...)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return output
+}
+
+// reset starts a cluster if there is none, or if the last one has died.
+func reset() error {
+	if running != nil {
+		if _, err := running.ask("reset"); err == nil {
+			return nil
+		}
+		running.end()
+	}
+	var err error
+	if running, err = attach(); err == nil {
+		_, err = running.ask("reset")
+	}
+	return err
+}
+
+func release(t testing.TB) {
+	t.Helper()
+	mutex.Lock()
+	defer mutex.Unlock()
+	if owner != "" && t.Failed() {
+		report, err := running.ask("events", "--report")
+		if err != nil {
+			report = err.Error()
+		}
+		t.Logf("cluster %s:\n%s", running.Name, report)
+	}
+	owner = ""
+	<-turn
+}
+
+// process is `kcluster up --attached`. The first line that it prints has the exported fields.
+type process struct {
+	Name, Bootstrap string
+	Environment     map[string]string
+	command         *exec.Cmd
+	input           io.WriteCloser
+	answers         *json.Decoder
+	stderr          bytes.Buffer
+}
+
+func attach() (*process, error) {
+	program := os.Getenv("KCLUSTER_BIN")
+	if program == "" {
+		program = "kcluster"
+	}
+	p := &process{command: exec.Command(program, "up", "--ephemeral", "--attached")}
+	p.command.Dir, p.command.Stderr, p.command.WaitDelay = projectDirectory(), &p.stderr, time.Second
+	p.input, _ = p.command.StdinPipe()
+	output, _ := p.command.StdoutPipe()
+	if err := p.command.Start(); err != nil {
+		return nil, fmt.Errorf("%w\n%s", err, installHint)
+	}
+	if p.answers = json.NewDecoder(output); p.answers.Decode(p) != nil {
+		return nil, errors.New("kcluster could not start a cluster: " + p.end())
+	}
+	return p, nil
+}
+
+func (p *process) ask(words ...string) (string, error) {
+	var answer struct {
+		ExitCode       int `json:"exit_code"`
+		Stdout, Stderr string
+	}
+	shown := "kcluster " + strings.Join(words, " ")
+	if json.NewEncoder(p.input).Encode(words) != nil || p.answers.Decode(&answer) != nil {
+		return "", fmt.Errorf("%s: the cluster has ended: %s", shown, p.end())
+	}
+	if answer.ExitCode != 0 {
+		return "", fmt.Errorf("%s: exit code %d\n%s", shown, answer.ExitCode, answer.Stderr)
+	}
+	return answer.Stdout, nil
+}
+
+// end waits for the end of the cluster, and says how the process has ended.
+func (p *process) end() string {
+	_, _ = p.input.Close(), p.command.Wait()
+	return fmt.Sprintf("%v\n%s", p.command.ProcessState, &p.stderr)
+}
+
+// projectDirectory returns the nearest directory upwards that has a kcluster.toml, or "".
+func projectDirectory() string {
+	here, _ := os.Getwd()
+	for last := ""; here != last; last, here = here, filepath.Dir(here) {
+		if _, err := os.Stat(filepath.Join(here, "kcluster.toml")); err == nil {
+			return here
+		}
+	}
+	return ""
+}

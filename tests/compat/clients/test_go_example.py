@@ -1,0 +1,109 @@
+"""`examples/go` gives tests in Go a cluster, and the guide to it works as it is written."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.compat.clients import examples, install
+from tests.support.pages import blocks
+
+pytestmark = [
+    pytest.mark.clients,
+    pytest.mark.timeout(install.INSTALL_S),
+    pytest.mark.usefixtures("live_home"),
+]
+
+GO_TEST = ("go", "test", "-trimpath", "-count=1", "-v")
+"""With -trimpath, all copies of the example share Go's cache of builds."""
+
+
+def checks(name: str) -> list[str]:
+    """The command for the tests of `go/example_checks_test.go` whose names begin like this."""
+    return [*GO_TEST, "-parallel=4", f"-run=^Test{name}", "./checks"]
+
+
+@pytest.fixture
+def folder(tmp_path: Path) -> Path:
+    """The checks run in a folder below that of kcluster.toml."""
+    install.need("go")
+    made = examples.copy("go", tmp_path)
+    install.run(["go", "mod", "download"], made)
+    (made / "checks").mkdir()
+    shutil.copy(install.PROGRAMS / "go" / "example_checks_test.go", made / "checks")
+    return made
+
+
+def test_the_file_to_copy_is_short_and_go_finds_no_fault(folder: Path) -> None:
+    examples.check_is_short(folder / "kcluster" / "kcluster.go")
+    examples.check_passes(["go", "vet", "-trimpath", "./..."], folder)
+    assert examples.check_passes(["gofmt", "-l", "."], folder) == ""
+
+
+@pytest.mark.parametrize("is_below_run", [False, True], ids=["alone", "below-run"])
+def test_the_example_passes_beside_another_package(folder: Path, is_below_run: bool) -> None:
+    command = [*GO_TEST, "-parallel=4", "-run=Invoice|^TestPasses", "./..."]
+    text = examples.check_passes(command, folder, is_below_run=is_below_run)
+    assert text.count("\n--- PASS: Test") == 5
+    assert "events since" not in text
+
+
+def test_the_example_fails_when_the_service_loses_records(folder: Path) -> None:
+    weak = "kgo.LeaderAck()), kgo.DisableIdempotentWrite("
+    examples.replace_in(folder / "billing.go", "kgo.AllISRAcks()", weak)
+    text = examples.check_fails([*GO_TEST, "."], folder)
+    assert "--- PASS: TestEachOrderGetsAnInvoice" in text
+    assert "--- FAIL: TestNoInvoiceIsLostWhenTheLeaderDies" in text
+    assert "the invoices are map[" in text
+
+
+def test_a_failed_command_ends_its_test_with_the_error_and_the_report(folder: Path) -> None:
+    text = examples.check_shows_the_report(checks("Fails"), folder)
+    assert "kcluster kill-broker 9: exit code 4" in text
+    assert "broker 9" in text.partition("exit code 4")[2]
+    assert "kcluster.go" not in text  # Each message names a line of the test.
+    assert "the test goes on" not in text
+
+
+def test_a_missing_command_gives_the_hint(folder: Path) -> None:
+    examples.check_says_how_to_install(checks("Passes"), folder)
+
+
+def test_each_test_shows_why_the_cluster_cannot_start(folder: Path) -> None:
+    (folder / "kcluster.toml").write_text("[topics.orders\n")
+    text = examples.check_fails(checks("PassesWith"), folder)
+    assert text.count("kcluster could not start a cluster") == 2
+    assert "kcluster.toml" in text
+
+
+def test_the_next_test_gets_a_new_cluster_after_one_has_died(folder: Path) -> None:
+    install.need("pgrep")
+    text = examples.check_fails(checks("Death"), folder)
+    assert "kcluster heal: the cluster has ended" in text
+    assert "--- PASS: TestDeathSparesTheNextTest" in text
+    assert "--- PASS: TestDeathByDownSparesTheLastTest" in text
+
+
+def test_a_test_whose_turn_never_comes_says_why(folder: Path) -> None:
+    text = examples.check_fails(checks("Turn"), folder)
+    assert "does it call t.Parallel after kcluster.Start" in text
+    assert "--- PASS: TestTurnIsKeptByALateParallel" in text
+
+
+def test_nothing_is_left_after_a_kill_of_the_tests(folder: Path) -> None:
+    examples.check_a_kill_leaves_nothing(checks("Held"), folder)
+
+
+def test_the_guide_leads_from_an_empty_folder_to_a_passing_test(tmp_path: Path) -> None:
+    install.need("go")
+    examples.follow_the_guide("Go", tmp_path)
+    assert "--- PASS" in examples.check_passes([*GO_TEST, "."], tmp_path)
+
+
+def test_actionlint_accepts_the_job_of_the_guide(tmp_path: Path) -> None:
+    install.need("actionlint")
+    (job,) = [block.text for block in blocks(examples.GUIDE) if "runs-on:" in block.text]
+    (tmp_path / "test.yml").write_text(job)
+    examples.check_passes(["actionlint", "test.yml"], tmp_path)
