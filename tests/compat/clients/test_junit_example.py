@@ -1,0 +1,167 @@
+"""`examples/java` gives tests with JUnit a cluster, and the guide to it works as it is written.
+
+The Spring Boot application runs with the JUnit of Spring Boot. The tests of
+`java/ExampleChecks.java` have nothing but the oldest JUnit that the extension supports.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.compat.clients import examples, install
+from tests.compat.clients.releases import Release
+from tests.compat.java.tools import pom
+
+pytestmark = [
+    pytest.mark.clients,
+    pytest.mark.timeout(install.INSTALL_S),
+    pytest.mark.usefixtures("live_home"),
+]
+
+EXTENSION = examples.EXAMPLES / "java" / "src" / "test" / "java" / "kcluster" / "Kcluster.java"
+JUNIT = Release(
+    "JUnit",
+    "5.9.3",
+    "java/ExampleChecks.java",
+    ("org.junit.platform:junit-platform-console-standalone:1.9.3",),
+)
+MAVEN = ("mvn", "-B", "--no-transfer-progress")
+LAUNCHER = "org.junit.platform.console.ConsoleLauncher"
+PARALLEL = tuple(
+    f"--config=junit.jupiter.execution.parallel.{setting}"
+    for setting in (
+        "enabled=true",
+        "mode.default=concurrent",
+        "config.strategy=fixed",
+        "config.fixed.parallelism=4",
+    )
+)
+
+
+@pytest.fixture
+def folder(tmp_path: Path) -> Path:
+    install.need("java", "javac", "mvn")
+    return examples.copy("java", tmp_path)
+
+
+@pytest.fixture(scope="module")
+def classes(tmp_path_factory: pytest.TempPathFactory) -> str:
+    """The class path of the checks. The extension has to compile without a warning."""
+    install.need("java", "javac", "mvn")
+    cache, made = install.folder_of(JUNIT), tmp_path_factory.mktemp("classes")
+    if not (cache / "done").exists():
+        (cache / "pom.xml").write_text(pom(JUNIT.packages))
+        install.run([*MAVEN, "dependency:copy-dependencies", "-DoutputDirectory=jars"], cache)
+        (cache / "done").touch()
+    path = f"{cache}/jars/*{os.pathsep}{made}"
+    options = ["--release", "17", "-Xlint:all", "-Werror", "-cp", path, "-d", str(made)]
+    install.run(["javac", *options, str(EXTENSION), str(install.PROGRAMS / JUNIT.program)], made)
+    return path
+
+
+def checks(classes: str, name: str) -> list[str]:
+    """The command for the classes of `java/ExampleChecks.java` whose names begin like this."""
+    names = re.findall(rf"static class ({name}\w*)", (install.PROGRAMS / JUNIT.program).read_text())
+    selected = [f"--select-class=ExampleChecks${each}" for each in names]
+    return ["java", "-cp", classes, LAUNCHER, "--disable-ansi-colors", *selected]
+
+
+def counts(text: str) -> tuple[int, int]:
+    """How many tests have passed, and how many have failed, by the summary of JUnit's launcher."""
+    passed, failed = re.findall(r"(\d+) tests (?:successful|failed)", text)
+    return int(passed), int(failed)
+
+
+def test_the_file_to_copy_is_short() -> None:
+    examples.check_is_short(EXTENSION)
+
+
+@pytest.mark.parametrize("is_below_run", [False, True], ids=["alone", "below-run"])
+def test_the_example_passes(folder: Path, is_below_run: bool) -> None:
+    text = examples.check_passes([*MAVEN, "test"], folder, is_below_run=is_below_run)
+    assert "Tests run: 2, Failures: 0, Errors: 0, Skipped: 0" in text
+    assert "events since" not in text
+
+
+def test_the_example_passes_as_an_ide_runs_it(folder: Path) -> None:
+    """An IDE starts JUnit's launcher without Maven, and may have another PATH and directory."""
+    console = "<groupId>org.junit.platform</groupId><artifactId>junit-platform-console</artifactId>"
+    added = f"<dependencies><dependency>{console}</dependency>"
+    examples.replace_in(folder / "pom.xml", "<dependencies>", added)
+    listing = ["dependency:build-classpath", "-Dmdep.outputFile=jars.txt"]
+    install.run([*MAVEN, "test-compile", *listing], folder)
+    path = os.pathsep.join(["classes", "test-classes", (folder / "jars.txt").read_text()])
+    command = [str(shutil.which("java")), "-cp", path, LAUNCHER, "execute"]
+    exit_code, text = examples.run(
+        [*command, "--select-class=billing.BillingTest"],
+        folder / "target",
+        PATH=os.defpath,
+        KCLUSTER_BIN=str(shutil.which("kcluster")),
+    )
+    assert (exit_code, counts(text)) == (0, (2, 0))
+
+
+def test_the_example_fails_with_the_report_when_the_service_loses_records(folder: Path) -> None:
+    settings = folder / "src" / "main" / "resources" / "application.properties"
+    examples.replace_in(settings, "acks=all", "acks=1")
+    text = examples.check_fails([*MAVEN, "test"], folder)
+    assert "Tests run: 2, Failures: 1, Errors: 0, Skipped: 0" in text
+    assert re.search(r"noInvoiceIsLostWhenTheLeaderDies:\d+ expected:", text)
+    assert "events since" in text
+
+
+def test_maven_shows_the_hint_when_the_command_is_missing(folder: Path) -> None:
+    examples.check_says_how_to_install([*MAVEN, "test"], folder)
+
+
+@pytest.mark.parametrize("options", [(), PARALLEL], ids=["one-by-one", "parallel"])
+def test_each_test_has_a_clean_cluster_for_itself(
+    classes: str, folder: Path, options: tuple[str, ...]
+) -> None:
+    text = examples.check_passes([*checks(classes, "Passes"), *options], folder / "src")
+    assert counts(text) == (9, 0)
+
+
+def test_a_failed_command_fails_its_test_with_the_error_and_the_report(
+    classes: str, folder: Path
+) -> None:
+    text = examples.check_shows_the_report(checks(classes, "Fails"), folder)
+    assert re.search(r"kcluster kill-broker 9: exit code 4\n.*broker 9", text)
+
+
+def test_each_test_shows_why_the_cluster_cannot_start(classes: str, folder: Path) -> None:
+    (folder / "kcluster.toml").write_text("[topics.orders\n")
+    text = examples.check_fails(checks(classes, "PassesWithEachMethod"), folder)
+    assert counts(text) == (0, 3)
+    assert re.search(r"kcluster could not start a cluster: exit code \d+\n.*kcluster.toml", text)
+
+
+def test_the_next_test_gets_a_new_cluster_after_one_has_died(classes: str, folder: Path) -> None:
+    text = examples.check_fails(checks(classes, "Death"), folder)
+    assert counts(text) == (1, 1)
+    assert "kcluster heal: the cluster has ended" in text
+
+
+def test_a_timeout_during_a_command_gets_the_report_and_spares_the_next_test(
+    classes: str, folder: Path
+) -> None:
+    text = examples.check_fails(checks(classes, "Late"), folder)
+    assert counts(text) == (1, 1)
+    assert "timed out after 1 second" in text
+    assert "orders-0: leader" in text
+
+
+def test_nothing_is_left_after_a_kill_of_the_tests(classes: str, folder: Path) -> None:
+    examples.check_a_kill_leaves_nothing(checks(classes, "Held"), folder)
+
+
+def test_the_guide_leads_from_an_empty_folder_to_a_passing_test(tmp_path: Path) -> None:
+    install.need("java", "javac", "mvn")
+    examples.follow_the_guide("Java", tmp_path)
+    report = tmp_path / "target" / "surefire-reports" / "shop.ShopTest.txt"
+    assert "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0" in report.read_text()
