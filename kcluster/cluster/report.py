@@ -36,7 +36,7 @@ def report_lines(cluster: RunningCluster, since_ns: int, copies: Path | None) ->
     ]
     since_ns = since_ns or min((event.monotonic_ns for event in events), default=0)
     # Kills and faults explain the other events, so they are the last to be left out.
-    kept = sorted(events, key=lambda event: event.type in ("chaos", "fault"))[-EVENTS_MAX:]
+    kept = sorted(events, key=lambda event: event.type == "chaos")[-EVENTS_MAX:]
     shown = f", {EVENTS_MAX} of {len(events)}" if len(events) > EVENTS_MAX else ""
     lines += ["", f"events since the start of the test{shown}:" if events else "no events"]
     for event in sorted(kept, key=lambda event: event.seq):
