@@ -22,7 +22,7 @@ import time
 import traceback
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from typing import IO, Final
+from typing import IO, Any, Final
 
 from kcluster.basics.signals import ENDING_SIGNALS
 from kcluster.cli import main
@@ -39,6 +39,8 @@ OUTPUT_BYTES_MAX: Final = 16 << 20
 
 LAST_COMMAND_S: Final = 2
 """When the input has ended, a command that takes longer is interrupted."""
+
+_roots: dict[str, Any] = {}
 
 
 def serve(name: str, *, is_shared: bool = False) -> None:
@@ -114,7 +116,7 @@ def _run(line: bytes) -> int:
         return EXIT_USAGE
     output.be_loud()
     try:
-        return main.run(words)
+        return main.run(words, _roots)
     except Exception:
         traceback.print_exc()
         return 1

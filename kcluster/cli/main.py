@@ -41,8 +41,9 @@ def main() -> None:
     os._exit(code)
 
 
-def run(arguments: list[str]) -> int:
-    """Run one command line. Returns the exit code."""
+def run(arguments: list[str], roots: dict[str, Any] | None = None) -> int:
+    """Run one command line. Returns the exit code. A caller that runs many passes the same `roots`
+    each time, so that each command is built once."""
     if arguments[:1] == ["__complete"]:
         from kcluster.cli.framework import completion_candidates
 
@@ -69,7 +70,7 @@ def run(arguments: list[str]) -> int:
     command = command_hints.SYNONYMS.get(command, command)
     command_hints.remember(arguments)
     try:
-        code = _dispatch(command, arguments, program)
+        code = _dispatch(command, arguments, program, {} if roots is None else roots)
         sys.stdout.flush()
         return code
     except KclusterError as refused:
@@ -117,14 +118,16 @@ def _without_program(command: str, arguments: list[str]) -> tuple[list[str], lis
     return arguments[:place], arguments[place:]
 
 
-def _dispatch(command: str, arguments: list[str], program: list[str]) -> int:
+def _dispatch(command: str, arguments: list[str], program: list[str], roots: dict[str, Any]) -> int:
     import typer
 
+    from kcluster.basics.command_hints import COMMANDS
     from kcluster.cli.framework import loader
     from kcluster.cli.framework.parameters import ClickException
     from kcluster.errors import EXIT_INTERRUPTED, EXIT_USAGE
 
-    root = loader.commands(command)
+    known = command if command in COMMANDS else ""
+    root = roots[known] = roots.get(known) or loader.commands(known)
     if not gc.isenabled():  # only for the first command of `up --attached`
         gc.freeze()
         gc.enable()
