@@ -93,6 +93,8 @@ class TopicState:
     """When the last batch was begun."""
     partitions: dict[int, PartitionState] = field(default_factory=dict)
     waiting: list[Waiting] = field(default_factory=list)
+    is_flushed: bool = False
+    """Whether `flush` was called for the waiting records, so that their batches do not linger."""
 
     @property
     def has_records(self) -> bool:

@@ -23,7 +23,7 @@ is larger.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from random import Random
 from typing import Final
 
@@ -149,9 +149,9 @@ class ProducerCore:
     def flush(self, now_ms: int) -> None:
         """Close all open batches, so that they are sent at once."""
         self._unacknowledged.confirm()
-        for state in self._partitions:
-            if state.batches:
-                state.batches[-1].closes_at_ms = min(state.batches[-1].closes_at_ms, now_ms)
+        _close_batches(self._partitions, now_ms)
+        for topic in self._unplaced:
+            self._topics[topic].is_flushed = True
         self.pump(now_ms)
 
     def unfinished(self) -> list[Delivery]:
@@ -258,6 +258,9 @@ class ProducerCore:
                         each.timestamp_ms, now_ms, each.deadline_ms, each.delivery,
                         each.on_delivery,
                     )  # fmt: skip
+                if known.is_flushed:
+                    known.is_flushed = False
+                    _close_batches(known.partitions.values(), now_ms)
                 continue
             is_hopeless = view.error and view.error not in ASK_AGAIN
             if is_hopeless or self.exchange.is_missing(view, now_ms):
@@ -560,3 +563,9 @@ class ProducerCore:
             older, newer = self.events[: EVENTS_MAX // 2], self.events[EVENTS_MAX // 2 :]
             failed: list[Delivered | Failed] = [each for each in older if isinstance(each, Failed)]
             self.events = failed[-EVENTS_MAX // 4 :] + newer
+
+
+def _close_batches(partitions: Iterable[PartitionState], now_ms: int) -> None:
+    for state in partitions:
+        if state.batches:
+            state.batches[-1].closes_at_ms = min(state.batches[-1].closes_at_ms, now_ms)

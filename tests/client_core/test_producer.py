@@ -231,6 +231,18 @@ def test_with_acks_0_records_are_done_when_they_are_sent() -> None:
     assert core.events == [Delivered(TopicPartition("orders", 0), -1, 1)]
 
 
+def test_records_that_wait_for_metadata_do_not_linger_after_a_flush() -> None:
+    cluster = ClusterOfLists()
+    cluster.create("orders", 1)
+    core = producer(cluster, linger_ms=50_000)
+    send(cluster, core, b"1")
+    core.flush(cluster.now_ms)
+    while core.buffered_bytes:
+        cluster.step(core)
+    assert cluster.now_ms < 50_000
+    assert core.events == [Delivered(TopicPartition("orders", 0), 0, 1)]
+
+
 def test_with_acks_0_flush_ends_when_the_broker_has_received_the_records() -> None:
     cluster = ClusterOfLists()
     cluster.create("orders", 2)
