@@ -31,7 +31,7 @@ export async function start(test) {
   if (owner && (test === owner.test || test.fullName?.startsWith(`${owner.test.fullName} > `))) {
     return owner.cluster;
   }
-  const state = { isOver: false, cleanups: [] };
+  const state = { isOver: false, commands: 0, cleanups: [] };
   let cluster, passOn;
   const ended = new Promise((resolve) => (passOn = resolve));
   const ready = lastTurn.then(() => state.isOver || reset());
@@ -43,7 +43,10 @@ export async function start(test) {
       state.isOver = true;
       return passOn();
     }
-    const report = hasFailed && (await running.ask(["events", "--report"]).catch(String));
+    const asked = hasFailed && running.ask(["events", "--report"]).catch(String);
+    // Only the end of the input interrupts a command that waits. The next test gets a new cluster.
+    if (hasFailed && state.commands) await running.end();
+    const report = await asked;
     const errors = [];
     for (const cleanup of state.cleanups.reverse()) {
       await (async () => cleanup())().catch((error) => errors.push(error));
@@ -86,7 +89,8 @@ class Cluster {
   /** Runs any command of kcluster, such as run("produce", "orders", "book"), for its output. */
   async run(...words) {
     if (this.#state.isOver) throw new Error(`kcluster ${words.join(" ")}: its test has ended`);
-    return await running.ask(words.map(String));
+    this.#state.commands++;
+    return await running.ask(words.map(String)).finally(() => this.#state.commands--);
   }
 
   /** Runs `kcluster kill-broker`, as in kill("--leader-of", "orders-0", "--wait", "elected"). */

@@ -38,7 +38,7 @@ LINES_AHEAD_MAX: Final = 16
 OUTPUT_BYTES_MAX: Final = 16 << 20
 
 LAST_COMMAND_S: Final = 2
-"""When the input has ended, a command that takes longer is interrupted."""
+"""When the input has ended, each command that takes longer is interrupted."""
 
 _roots: dict[str, Any] = {}
 
@@ -52,6 +52,7 @@ def serve(name: str, *, is_shared: bool = False) -> None:
     session = _Session()
     ending = handling(ENDING_SIGNALS, session.interrupt)
     with suppress(KeyboardInterrupt, BrokenPipeError), ending, ExitStack() as stack:
+        stack.callback(setattr, session, "is_over", True)
         threading.Thread(target=session.read, args=(os.dup(0),), daemon=True).start()
         if is_shared:
             lock = stack.enter_context((directory / "logs" / "attached.lock").open("w"))
@@ -70,10 +71,11 @@ class _Session:
         self.lines: queue.Queue[bytes | None] = queue.Queue(LINES_AHEAD_MAX)
         """None follows the last line."""
         self.done = 0
-        self.is_interrupted = False
+        self.is_interrupted = self.is_over = self._has_ended = False
 
     def interrupt(self, *_: object) -> None:
-        self.is_interrupted = True
+        """After the end of the input, a signal ends only the command that runs."""
+        self.is_interrupted = not self._has_ended
         raise KeyboardInterrupt
 
     def read(self, descriptor: int) -> None:
@@ -84,12 +86,14 @@ class _Session:
                 while len(line) > LINE_BYTES_MAX and not line.endswith(b"\n"):
                     line = stream.readline(LINE_BYTES_MAX + 1)
         self.lines.put(None)
-        done = -1
-        while done != self.done:
+        self._has_ended = True
+        while True:
             done = self.done
             time.sleep(LAST_COMMAND_S)
-        self.is_interrupted = True
-        signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGINT)
+            if self.is_over:
+                return
+            if done == self.done:
+                signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGINT)
 
 
 def _response(line: bytes) -> dict[str, object]:

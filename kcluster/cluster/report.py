@@ -51,6 +51,7 @@ def report_lines(cluster: RunningCluster, since_ns: int, copies: Path | None) ->
 def _state(status: ClusterSnapshot) -> Iterator[str]:
     """The processes and the partitions, without those of internal topics."""
     yield from status.problems or ["the cluster has no problem"]
+    yield from (f"fault {each.number}: {each.target}: {each.effect}" for each in status.faults)
     yield f"coordinator  {status.coordinator.state}"
     for broker in status.brokers:
         address = address_text(broker.host, broker.port)

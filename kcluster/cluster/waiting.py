@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from typing import Final, TypeVar
 
 from kcluster.basics import clock
-from kcluster.basics.model import NO_LEADER, TopicPartition, counted, first_names
+from kcluster.basics.model import NO_LEADER, TopicPartition, counted, deleted_unread, first_names
 from kcluster.client_core.places import From, Place
 from kcluster.client_core.results import SHARE, Group
 from kcluster.cluster import roles
@@ -107,6 +107,8 @@ class WaitingMethods(ClientMethods):
             for tp, end in sorted(admin.offsets(partitions).items()):
                 row = rows.get(tp)
                 at = row.committed if row else None
+                if row and row.deleted:
+                    return f"group {group} has lost records: {deleted_unread(row.deleted)} in {tp}"
                 if (
                     at == end.offset
                     or not end.offset
@@ -177,7 +179,7 @@ class WaitingMethods(ClientMethods):
     def timed_out(self, what: str, timeout: float) -> ClusterTimeout:
         """The error for a wait that has ended without success, with the problems of the cluster."""
         why = "; ".join(self.status().problems) or "the cluster reports no problem"
-        hint = "" if self._is_ephemeral else f"kcluster why -c {self.name}"
+        hint = "" if self._is_ephemeral else f"kcluster events -c {self.name}"
         if _has_event_loop():
             why += ", but nothing else in the event loop of this thread could run meanwhile"
             hint = "AsyncCluster, or the pytest fixture kcluster_async"

@@ -55,6 +55,9 @@ def test_a_group_has_lag_until_it_has_committed_each_partition(cluster: Cluster)
     for topic, missing in (("unread", "unread-0 at no offset of 1"), ("typo", "no topic typo")):
         code, said = wait(cluster, f"group g --no-lag --topic {topic} --timeout 0s")
         assert (code, missing in said) == (124, True), said
+    cluster.topic("orders").send("never read", partition=0)
+    cluster.own_admin.delete_records({FIRST: 3})
+    assert "has lost records" in wait(cluster, "group g --no-lag --timeout 0s")[1]
 
 
 def test_only_committed_records_count_and_an_open_transaction_is_lag(cluster: Cluster) -> None:

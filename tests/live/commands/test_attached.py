@@ -97,6 +97,13 @@ def test_the_cluster_ends_while_a_command_waits(end: str) -> None:
             getattr(session.process, end)()
 
 
+def test_a_report_follows_a_command_that_the_end_of_the_input_has_interrupted() -> None:
+    with attached() as session:
+        lines = '["consume", "orders"]\n["status"]\n'
+        responses = session.process.communicate(lines)[0].splitlines()
+    assert [json.loads(each)["exit_code"] for each in responses] == [130, 0]
+
+
 def test_a_cluster_that_lacks_a_part_of_the_file_is_not_announced() -> None:
     Path("kcluster.toml").write_text("[up]\nbrokers = 1\n[topics.orders]\nreplicas = 9")
     done = subprocess.run(UP, input="", capture_output=True, text=True, check=False)

@@ -99,6 +99,9 @@ describe("timeout", () => {
     });
     test("timeout ends a waiting test", { timeout: 100 }, (t) => kcluster.start(t));
   });
+  test("timeout ends a command that never would", { timeout: 3000 }, async (t) => {
+    await (await kcluster.start(t)).run("consume", "invoices", "--count", 1).catch(() => {});
+  });
   test("timeout spares the next test", async (t) => {
     const cluster = await kcluster.start(t);
     await assert.rejects(late.run("produce", "orders", "late"), /its test has ended/);
