@@ -151,5 +151,6 @@ def _key(name: str) -> str:
 
 
 def _quoted(value: object) -> str:
-    """JSON is valid TOML for these values, if DEL is an escape and no surrogate is."""
-    return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
+    """JSON is valid TOML for these values, unless it has the escapes of surrogates."""
+    text = json.dumps(value, ensure_ascii=False)
+    return "".join(each if each.isprintable() else f"\\U{ord(each):08x}" for each in text)

@@ -33,6 +33,7 @@ SHOWING = [
     "transaction describe NAME", "transaction describe orders-0", "schema ls",
     "acl ls", "acl why NAME read group:NAME", "user ls", "quota ls", "events -n 1000",
     "why orders-0", "why group:NAME", "why group:SHARED", "clients",
+    "wait group NAME", "config export",
     # errors
     "group describe NAME2", "group delete NAME", "group reset NAME", "group reset NAME --to start",
     "transaction describe NAME2", "transaction abort NAME", "schema show SUBJECT2", "user rm NAME2",
@@ -42,7 +43,7 @@ SHOWING = [
 OTHERS = [
     "topic ls", "topic describe orders", "topic offsets orders", "topic config orders", "doctor",
     "group members SHARED", "group config NAME", "logs -n 1000", "segments", "verify", "fault ls",
-    "snapshot ls", "fault wait 1",
+    "snapshot ls", "fault wait 1", "wait leader orders-0", "wait isr", "wait records orders 1",
 ]  # fmt: skip
 NOT_WALKED = {"forget", "env", "metrics", "schema check", "cert show", "chaos report"}
 """They print text for programs, or nothing that a client has chosen."""

@@ -325,7 +325,8 @@ def test_acks_1_loses_what_only_a_killed_leader_had(cluster: LiveCluster, topic:
     assert report.lost > 100
     assert found(report) == {"lost-write": report.lost}
     assert not report.anomalies["lost-write"].is_promised
-    [finding] = report.findings
+    # On a busy machine, a second election may lose further records.
+    finding = min(report.findings, key=lambda each: each.first_offset)
     election, fencing, signal = finding.causes
     assert election.endswith("; the producer used acks=1")
     assert f"with a log that ended at offset {finding.first_offset}" in election

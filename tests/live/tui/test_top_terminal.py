@@ -159,7 +159,7 @@ def test_learn_starts_a_cluster_for_the_course_when_there_is_none(
         "learn", size=(80, 24), TERM="xterm-256color", KCLUSTER_HOME=str(tmp_path / "home"),
         XDG_STATE_HOME=str(tmp_path),
     )  # fmt: skip
-    screen.until_seen("learn  ● HEALTHY", "0 of 18 done")
+    screen.until_seen("learn  ● HEALTHY", "of 18, 0 done")
     screen.press("Enter")
     screen.until_seen("What does the next consumer get?", "learn-first-0")
     screen.press("q")
