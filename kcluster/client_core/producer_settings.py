@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from kcluster.client_core.old_names import accepts_old_names
@@ -48,8 +47,9 @@ class ProducerSettings:
         is_idempotent: bool = True
         delivery_ms: int = 60_000
     else:
-        is_idempotent = property(attrgetter("enable_idempotence"))
-        delivery_ms = property(attrgetter("delivery_timeout_ms"))
+        # In Python 3.14, a dataclass with slots needs a function here, and no `attrgetter`.
+        is_idempotent = property(lambda self: self.enable_idempotence)
+        delivery_ms = property(lambda self: self.delivery_timeout_ms)
 
     def __post_init__(self) -> None:
         if self.transactional_id == "":
