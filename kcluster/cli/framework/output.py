@@ -95,6 +95,12 @@ def note(text: str) -> None:
     _note(printable(typed(text)))
 
 
+def warning(text: str) -> None:
+    """Print a line on standard error, also with --quiet."""
+    sys.stderr.write(f"warning: {printable(text)}\n")
+    sys.stderr.flush()
+
+
 def _note(text: str) -> None:
     if not _is_quiet:
         sys.stderr.write(text + "\n")

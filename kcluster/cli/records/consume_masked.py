@@ -6,12 +6,10 @@ records. So each record is tried like one of the sample, before it is printed.
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from kcluster.basics.model import printable
 from kcluster.cli.framework import output
 from kcluster.client.admin import admin_for
 from kcluster.client_core.places import ConsumerRecord, From, Place
@@ -34,10 +32,10 @@ def masking(
     masks, warned = Masks(file, source.registry), set[str]()
 
     def warn(texts: Iterable[tuple[str, str]]) -> None:
-        for line in (f"warning: {topic}: {text}" for topic, text in texts if text):
+        for line in (f"{topic}: {text}" for topic, text in texts if text):
             if line not in warned:  # It is printed also with --quiet, as the plan of a copy is.
                 warned.add(line)
-                sys.stderr.write(printable(line) + "\n")
+                output.warning(line)
 
     def judge(doubts: list[Doubt], what: str, *, is_strict: bool = strict is not False) -> None:
         if refusals := [each for each in doubts if each.is_mistake or is_strict]:
