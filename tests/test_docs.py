@@ -35,7 +35,7 @@ def _range(versions: VersionRange) -> str:
 
 
 def test_the_table_of_apis_is_that_of_the_code() -> None:
-    page = DOCS / "kafka-apis.md"
+    page = DOCS / "reference/kafka-apis.md"
     before = page.read_text("utf-8")
     head = "| key | API | versions | |\n|---|---|---|---|\n"
     assert not APIS.keys() & GAPS.keys()
@@ -48,13 +48,13 @@ def test_the_table_of_apis_is_that_of_the_code() -> None:
 
 
 def test_the_table_of_features_has_the_levels_of_the_code() -> None:
-    text = (DOCS / "kafka-apis.md").read_text("utf-8")
+    text = (DOCS / "reference/kafka-apis.md").read_text("utf-8")
     listed = dict(re.findall(r"^\| `([a-z.]+\.version)` \| ([\d-]+)", text, re.MULTILINE))
     assert listed == {name: _range(levels) for name, levels in supported(None).items()}
 
 
 def test_each_difference_from_kafka_says_whether_like_kafka_removes_it() -> None:
-    text = (DOCS / "kafka-apis.md").read_text("utf-8")
+    text = (DOCS / "reference/kafka-apis.md").read_text("utf-8")
     tables = re.findall(
         r"^(.*\| kcluster \| Apache Kafka.*)\n.*\n((?:\|.*\n)+)", text, re.MULTILINE
     )
@@ -69,7 +69,7 @@ def test_each_difference_from_kafka_says_whether_like_kafka_removes_it() -> None
 
 
 def test_the_simulator_page_lists_every_mutant_and_no_other() -> None:
-    text = (DOCS / "simulator.md").read_text("utf-8")
+    text = (DOCS / "internals/simulator.md").read_text("utf-8")
     seeds = r"(?:[0-9.]+|[0-9] of 3 never)"
     begins = rf"^(\| `[a-z0-9-]+` (?:\| [^|]+ ){{3}}\|) {seeds} \| "
     table = re.findall(begins, text, re.MULTILINE)
@@ -142,7 +142,7 @@ RULE = re.compile(r"\b(?:C[1-5]|(?:INV|REP|TXN|SHR)-\d+)\b")
 
 def test_every_rule_that_is_cited_is_listed_and_every_listed_one_is_cited() -> None:
     listed = re.findall(
-        rf"^\| ({RULE.pattern}) \|", (DOCS / "guarantees.md").read_text("utf-8"), re.M
+        rf"^\| ({RULE.pattern}) \|", (DOCS / "reference/guarantees.md").read_text("utf-8"), re.M
     )
     assert len(listed) == len(set(listed)) > 30
     sources = [*(ROOT / "kcluster").rglob("*.py"), *(ROOT / "tests").rglob("*.py")]

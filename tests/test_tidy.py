@@ -100,7 +100,7 @@ def test_no_folder_of_the_package_is_crowded() -> None:
 
 
 def test_the_architecture_opens_with_all_packages_in_the_order_of_their_imports() -> None:
-    tree = (ROOT / "docs" / "architecture.md").read_text().split("```")[1]
+    tree = (ROOT / "docs" / "internals/architecture.md").read_text().split("```")[1]
     listed = re.findall(r"^  (\w+)(?:/|\.py) ", tree, re.MULTILINE)
     contract = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]
     assert listed == re.findall(r"kcluster\.(\w+)", " ".join(contract["contracts"][0]["layers"]))
@@ -195,7 +195,7 @@ def test_nothing_installs_a_strangers_package() -> None:
 
 def test_each_target_and_script_that_the_docs_name_is_run_by_a_test_or_type_checked() -> None:
     makefile = (ROOT / "Makefile").read_text()
-    docs = "".join(path.read_text() for path in (ROOT / "README.md", *ROOT.glob("docs/*.md")))
+    docs = "".join(path.read_text() for path in (ROOT / "README.md", *ROOT.glob("docs/**/*.md")))
     targets = set(re.findall(r"(?:^|`)make ([a-z-]+)", docs, re.MULTILINE))
     assert targets >= {"up", "screenshots"}
     assert targets <= set(re.findall(r"^([a-z-]+):", makefile, re.MULTILINE))

@@ -14,8 +14,8 @@ from kcluster.wire.records.markers import Marker
 
 
 class InvariantViolated(AssertionError):
-    """`rule` is the id of an invariant or a replication rule in docs/guarantees.md, or the name of
-    an anomaly."""
+    """`rule` is the id of an invariant or a replication rule in docs/reference/guarantees.md, or
+    the name of an anomaly."""
 
     def __init__(self, rule: str, name: str, detail: str) -> None:
         super().__init__(f"{rule} ({name}): {detail}")

@@ -1,4 +1,4 @@
-"""This pytest plugin has fixtures with a real cluster. docs/testing.md describes them.
+"""This pytest plugin has fixtures with a real cluster. docs/guides/pytest.md describes them.
 
 pytest imports this module in every run in an environment where kcluster is installed. So it imports
 nothing of kcluster until a test uses one of the fixtures. The files:

@@ -1,6 +1,7 @@
 """The simulator runs the state machines of `core` with a simulated network, disk and clock.
 
-Begin with `simulation`, which runs one seed. docs/simulator.md explains how to use the simulator.
+Begin with `simulation`, which runs one seed. docs/internals/simulator.md explains how to use the
+simulator.
 
 The simulated cluster
     cluster                     processes, network and supervisor, all driven by one seed

@@ -88,7 +88,8 @@ def corrupt(cluster: SimCluster, id: int, random: Random) -> None:
 
 
 def _passes_unnoticed(disk: SimDisk, path: str, *, is_missing: bool) -> bool:
-    """Whether a broker cannot detect the damage (see "What is not promised" in docs/guarantees.md).
+    """Whether a broker cannot detect the damage (see "What is not promised" in
+    docs/reference/guarantees.md).
 
     Either the last segment is cut short, as after a kill during the last write, and the checkpoints
     do not cover the missing part. Or the file that marks the log as damaged was deleted."""

@@ -3,7 +3,7 @@
 To support an API, add its row here, its messages in `wire/messages/`, and a file with its function
 `handle` in `core/broker/apis/`. Both modules are found by the name of the API, and imported when
 its first request arrives, so that brokers start faster. The messages take their key and their
-versions from the row (`ApiMessage`). docs/kafka-apis.md also lists the other APIs.
+versions from the row (`ApiMessage`). docs/reference/kafka-apis.md also lists the other APIs.
 
 Source: Apache Kafka 4.3.1's message definitions; KAFKA-18659 for Produce.
 """
@@ -45,7 +45,7 @@ class Api(msgspec.Struct, frozen=True):
     flexible_from: int
     """The lowest version with compact lengths and tagged fields (KIP-482)."""
     note: str
-    """What a user should know, for the table in docs/kafka-apis.md; usually empty."""
+    """What a user should know, for the table in docs/reference/kafka-apis.md; usually empty."""
 
     def serves(self, version: int) -> bool:
         return self.versions.low <= version <= self.versions.high

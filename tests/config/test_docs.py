@@ -1,4 +1,4 @@
-"""The tables of docs/settings.md agree with the code. KCLUSTER_REWRITE=1 updates them."""
+"""The tables of docs/reference/settings.md agree with the code. KCLUSTER_REWRITE=1 updates them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from kcluster.config.brokers import SYNONYMS
 from kcluster.config.groups import GROUP_SETTINGS
 from tests.support.config.kafka_defaults import DEFAULTS, KAFKA
 
-PAGE = Path(__file__).parents[2] / "docs" / "settings.md"
+PAGE = Path(__file__).parents[2] / "docs" / "reference/settings.md"
 
 
 def rows(*cells: Iterable[str]) -> str:

@@ -44,7 +44,8 @@ Both files look like this:
     [topic.create]
     partitions = 6
 
-In kcluster.toml, tables such as [topics.orders] also describe the cluster; see docs/project.md.
+In kcluster.toml, tables such as [topics.orders] also describe the cluster; see
+docs/guides/project.md.
 """,
     no_args_is_help=True,
 )

@@ -93,9 +93,9 @@ def sim(
     """Test kcluster itself in a simulation with faults.
 
     A simulated cluster writes and reads records while processes, disks and the network fail. Then
-    all faults end, and the cluster has to recover. The invariants of docs/guarantees.md are checked
-    after every step. A seed decides everything that happens, so each run can be repeated. The exit
-    code is 11 if a check fails.
+    all faults end, and the cluster has to recover. The invariants of docs/reference/guarantees.md
+    are checked after every step. A seed decides everything that happens, so each run can be
+    repeated. The exit code is 11 if a check fails.
 
     \b
     kcluster sim --seeds 1000                  # many simulations

@@ -101,7 +101,7 @@ def test_app(
 
     The program runs twice without faults, which shows its results. Then it runs once for each of
     ten trials, on a new cluster, which provokes one classic failure at the worst moment. It finds
-    the cluster in KAFKA_BOOTSTRAP_SERVERS, and needs no change. See docs/test-app.md.
+    the cluster in KAFKA_BOOTSTRAP_SERVERS, and needs no change. See docs/guides/test-app.md.
 
     The exit code is 11 if the expectation is broken, and 10 if there is no verdict. A lost record
     breaks at-least-once. Duplicates, wrong totals and processed records of aborted transactions

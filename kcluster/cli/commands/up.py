@@ -135,7 +135,8 @@ def up(
     attached: bool = flag(
         "--attached",
         "For tests: choose a free name and free ports, print one line of JSON, run the commands on"
-        " standard input, and end with it. Implies --ephemeral; see docs/other-languages.md.",
+        " standard input, and end with it. Implies --ephemeral; see"
+        " docs/guides/other-languages.md.",
     ),
     transport: str | None = option(
         "--transport ipc|tcp",
@@ -161,16 +162,16 @@ def up(
     The TUI is that of `kcluster top`. When you leave it, it asks whether the cluster shall keep
     running. With --no-tui, or without a terminal, no TUI opens: the command stays in the
     foreground, and Ctrl-C stops the cluster. A cluster that was started before keeps its data and
-    its options. It gets the topics, users and so on of kcluster.toml; see docs/project.md.
+    its options. It gets the topics, users and so on of kcluster.toml; see docs/guides/project.md.
 
     \b
     kcluster up --brokers 5 --detach
     kcluster up --topic orders:6:3 -X log.retention.ms=60000
     kcluster up --brokers 6 --racks a,b,c
     kcluster up --like-kafka 3.9    # fails as slowly as production does
-    kcluster up --containers        # for clients in containers; see docs/clients.md
+    kcluster up --containers        # for clients in containers; see docs/guides/connecting.md
     kcluster up --tls --auth scram --acls
-    kcluster up --schema-registry   # see docs/schema-registry.md
+    kcluster up --schema-registry   # see docs/guides/schemas.md
     """
     if attached:
         typed = {name for name in context.params if source_of(context, name) == TYPED}

@@ -69,7 +69,7 @@ LikeKafka = Annotated[
     shared(
         "--like-kafka VERSION",
         "Give a new cluster the APIs, defaults and slow failover of this release of Apache Kafka,"
-        " such as 3.9; see docs/like-kafka.md.",
+        " such as 3.9; see docs/guides/like-kafka.md.",
     ),
 ]
 

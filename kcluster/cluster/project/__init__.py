@@ -1,4 +1,4 @@
-"""The cluster of a project, as the tables of its kcluster.toml describe it. See docs/project.md.
+"""This package reads and applies the cluster in kcluster.toml (docs/guides/project.md).
 
 tables     what each table may have
 file       reads and checks the file, and finds the line of a mistake

@@ -100,8 +100,8 @@ class BrokerCore:
         follows_silent_end: bool = False,
     ) -> None:
         """`restart` says how the previous incarnation ended: "clean", "crash" or "lossy" (see
-        `docs/guarantees.md`). `stopwatch` returns nanoseconds; it measures large requests, and
-        those of clients with a quota. For `follows_silent_end`, see `Register`."""
+        `docs/reference/guarantees.md`). `stopwatch` returns nanoseconds; it measures large
+        requests, and those of clients with a quota. For `follows_silent_end`, see `Register`."""
         state = self.state = BrokerState(broker_id, incarnation, settings, files)
         self._restart = Restart(restart)
         self._random = random

@@ -366,7 +366,7 @@ async def _supervise(
         if cluster.security.text:
             shown.insert(0, f"security: {cluster.security.text}; for clients: kcluster env --help")
         if cluster.like_kafka:
-            shown.insert(0, f"like Kafka {cluster.like_kafka}: see docs/like-kafka.md")
+            shown.insert(0, f"like Kafka {cluster.like_kafka}: see docs/guides/like-kafka.md")
         if cluster.registry_url:
             shown.insert(0, f"schema registry: {cluster.registry_url}")
         directory = str(workdir.directory)

@@ -12,6 +12,6 @@ hold         a worker for lessons, which holds a record of a share group
 billing      a program for lessons, which `test-app` tests with the input `orders.txt`
 session      all of that on a running cluster, for plain text and tests
 
-`docs/lessons.md` describes the format for people who write lessons. Only `progress`, `files`,
-`commands`, `hold`, `billing` and `session` touch files or processes.
+`docs/internals/lessons.md` describes the format for people who write lessons. Only `progress`,
+`files`, `commands`, `hold`, `billing` and `session` touch files or processes.
 """

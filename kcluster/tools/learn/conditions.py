@@ -1,4 +1,4 @@
-"""A step of a lesson waits for these conditions. `docs/lessons.md` lists their fields.
+"""A step of a lesson waits for these conditions. `docs/internals/lessons.md` lists their fields.
 
     { event = "IsrShrunk", topic = "learn-isr" }      something that happened
     { topic = "learn-first", new_records = 1 }        a state of a topic

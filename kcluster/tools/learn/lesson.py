@@ -1,4 +1,4 @@
-"""The content of a lesson's file. `docs/lessons.md` describes it for people who write lessons."""
+"""The content of a lesson's file. `docs/internals/lessons.md` describes it for authors."""
 
 from __future__ import annotations
 

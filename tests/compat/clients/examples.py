@@ -22,7 +22,7 @@ import psutil
 from tests.support.pages import DOCS, ROOT
 
 EXAMPLES = ROOT / "examples"
-GUIDE = DOCS / "other-languages.md"
+GUIDE = DOCS / "guides/other-languages.md"
 BUILT = ("node_modules", "target", "package-lock.json")
 """A developer who has run an example in its own folder has these there."""
 

@@ -1,4 +1,4 @@
-"""The responses that `--like-kafka` changes (docs/kafka-apis.md), each with and without it."""
+"""The responses that `--like-kafka` changes (docs/reference/kafka-apis.md), with and without it."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
 """The APIs of Kafka that a kcluster broker does not support, with the reasons.
 
 `APIS` and this table together have every API of Apache Kafka 4.3.1. A test compares them with
-Kafka's message definitions, and the table in docs/kafka-apis.md is generated from them. Brokers do
-not advertise the APIs in this table, so clients do not call them. To support one, move its line to
-`APIS`.
+Kafka's message definitions, and the table in docs/reference/kafka-apis.md is generated from them.
+Brokers do not advertise the APIs in this table, so clients do not call them. To support one, move
+its line to `APIS`.
 """
 
 from __future__ import annotations

@@ -98,7 +98,7 @@ def test_a_mistake_is_named_with_its_place_and_what_is_allowed(
 
 
 def test_the_page_for_teachers_has_a_valid_example_and_all_names(tmp_path: Path) -> None:
-    page = DOCS / "lessons.md"
+    page = DOCS / "internals/lessons.md"
     path = tmp_path / "lesson.toml"
     path.write_text(next(each.text for each in blocks(page) if each.language == "toml"))
     assert read(path).lesson.title == "Leader and ISR"

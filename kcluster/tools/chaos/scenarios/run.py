@@ -166,7 +166,7 @@ def _cluster(options: ScenarioOptions, scenario: Scenario) -> Cluster:
         directory, recorded = recorded_cluster(options.cluster)
         check_release(recorded, checked_release(options.like_kafka))
         return ClusterOfRun(Run(str(directory), []))
-    # What kcluster promises holds from two in-sync replicas on (docs/guarantees.md).
+    # What kcluster promises holds from two in-sync replicas on (docs/reference/guarantees.md).
     config = {"min.insync.replicas": min(options.brokers, 2), **scenario.config}
     like_kafka = checked_release(options.like_kafka)
     return Cluster(
