@@ -1,6 +1,6 @@
 """kcluster: a real, replicated, Kafka-compatible log cluster on one machine.
 
-docs/internals/architecture.md describes the processes, the packages and the way of a produced
+docs/internals/architecture.md describes the processes, the packages and the path of a produced
 record.
 """
 

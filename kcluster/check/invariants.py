@@ -5,7 +5,7 @@ wrote in which leader epoch, and how far each replica has been compared with the
 The simulator reports each replica that an event has changed. Each batch of a replica is compared
 once.
 
-docs/reference/guarantees.md explains all invariants. This file checks the following ones. Their
+docs/internals/invariants.md explains all invariants. This file checks the following ones. Their
 names are those of Jack Vanlightly's `kafka-tlaplus` and KIP-966:
 
     INV-1   LeaderCompleteness

@@ -14,7 +14,7 @@ from kcluster.wire.records.markers import Marker
 
 
 class InvariantViolated(AssertionError):
-    """`rule` is the id of an invariant or a replication rule in docs/reference/guarantees.md, or
+    """`rule` is the id of an invariant or a replication rule in docs/internals/invariants.md, or
     the name of an anomaly."""
 
     def __init__(self, rule: str, name: str, detail: str) -> None:

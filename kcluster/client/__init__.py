@@ -13,7 +13,8 @@ name.
     with Admin(cluster="dev") as admin:
         admin.create_topic("orders", partitions=6)
 
-AsyncProducer, AsyncConsumer and AsyncAdmin have the same methods, as coroutines. The files:
+AsyncProducer, AsyncConsumer and AsyncAdmin have the same methods, as coroutines. The guide is
+docs/guides/python-client.md. The files:
 
     producer, consumer, admin, asynchronous   the public classes
     share_consumer, async_share_consumer      the public classes for members of share groups

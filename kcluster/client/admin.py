@@ -34,7 +34,16 @@ T = TypeVar("T")
 
 class Admin(AdminMethods):
     """Reads and changes topics, configs, offsets, groups, transactions, ACLs, users, quotas and the
-    placement of replicas. Any number of threads can share it."""
+    placement of replicas. Any number of threads can share it.
+
+    Unlike Java's client, it repeats a request after each error that Kafka calls retriable, until
+    `timeout_ms` is over, and then raises the last error. A missing topic is raised at once. So is
+    REQUEST_TIMED_OUT from creating, growing or deleting a topic, because the change may have taken
+    effect, and a second request would then fail.
+
+    After THROTTLING_QUOTA_EXCEEDED (KIP-599), it waits for the time that the response names, and
+    repeats the request for the throttled topics. If that is more time than `timeout_ms` and
+    `Timeouts.quota_ms` leave, it fails at once and names the time."""
 
     _needs_background = False
 

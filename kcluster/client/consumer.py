@@ -29,7 +29,22 @@ class Consumer(ConsumerMethods):
 
     With `topics`, it reads all their partitions. With `topics` and a `group`, it is a member of
     that consumer group and reads the partitions that the group assigns. Without `topics`, call
-    `assign` to choose partitions."""
+    `assign` to choose partitions.
+
+    docs/reference/clients.md compares the defaults with Java's. These things differ, too:
+
+    - Partitions that are added to a topic are read from their start, so that no record is skipped.
+      The leader of a group notices them within 10 s.
+    - The assignors are `range` and `cooperative-sticky`, without racks.
+    - While a partition is left out of fetches, as when `buffer_records` of it wait for `poll`, the
+      others of its leader are fetched every 100 ms. So an empty one does not hold up a busy one.
+    - After the process was stopped for longer than its session, `poll` first asks whether it is
+      still a member, because other members may have read the fetched records already.
+    - `on_assigned` is not called when a rebalance leaves the member without a partition.
+    - The commit for revoked partitions holds up a rebalance for at most 5 s, so that the group goes
+      on while its coordinator is away. Some records may then come twice.
+    - `close` has no options (KIP-1092). A static member stays until its session ends, and any other
+      member leaves."""
 
     # These are the old names of two methods.
     beginnings = ConsumerMethods.beginning_offsets

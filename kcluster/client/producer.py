@@ -43,7 +43,18 @@ class Producer(ProducerMethods):
     """Writes records to a cluster.
 
     Used as a context manager, it calls `flush` at the end, and raises ApiError for the first failed
-    record whose error the program has not read."""
+    record whose error the program has not read. The records of a user who may write to no topic
+    fail at once, with CLUSTER_AUTHORIZATION_FAILED. When an `on_delivery` callback is interrupted,
+    those of other records are still called.
+
+    docs/reference/clients.md compares the defaults with Java's. These things differ, too:
+
+    - With a full buffer, `send` waits until a record is acknowledged or has failed.
+    - `request_bytes` does not limit a single record; `max.message.bytes` of the topic does.
+    - `enable_idempotence` with `acks` other than "all" has no effect, and is no error.
+    - There is no other partitioner. Give `send` a `partition` instead.
+    - When a broker stalls, a request that any broker can handle goes to another one after 0.5 s, so
+      that a program can start while brokers are paused. `Consumer` and `Admin` do the same."""
 
     _since_step = 0
     """How many records were sent since `send` or `poll` last served the sockets."""

@@ -72,7 +72,8 @@ class ShareCalls(Runner):
         record needs `accept`, `release`, `reject` or `renew` before the next `poll`.
 
         `max_records`: acquire at most this many records at a time. Without it, brokers lock about
-        500 records each, in whole batches. Set it if a record takes long to process.
+        500 records each, in whole batches. Set it if a record takes long to process: each record
+        that is locked and not processed uses up one of its deliveries.
 
         `on_acknowledged` is called with the result of each range of acknowledged offsets, during
         `poll`, `commit` and `close`."""

@@ -23,7 +23,16 @@ from kcluster.client_core.share_records import AcquiredRecord
 
 class ShareConsumer(ShareConsumerMethods):
     """Reads records as a member of a share group. Each record is locked for one member, until that
-    member acknowledges it or the lock ends."""
+    member acknowledges it or the lock ends.
+
+    These things differ from Java's client:
+
+    - Implicit mode allows acknowledgements, so that a program names only the records that failed.
+    - An acknowledgement is sent within 100 ms and cannot be changed, so that finished records do
+      not come again because later ones took long.
+    - Fetched records that `poll` has not returned are released after half of the lock duration, so
+      that another member can process them.
+    - The result of `commit` covers all acknowledgements since the last `commit`."""
 
     def __enter__(self) -> ShareConsumer:
         return self

@@ -22,7 +22,9 @@ class BreakingMethods(RunningCluster):
 
     def kill(self, broker: int | None = None, *, silent: bool = False, **role: Unpack[Role]) -> int:
         """End a process with SIGKILL. It stays down until `start`. With `silent`, and always with
-        `like_kafka`, a broker leads its partitions until its session has ended."""
+        `like_kafka`, a broker leads its partitions until its session has ended. `start`, `records`,
+        `wait_for_leader`, `wait_for_isr` and `wait_for_group` then add the rest of the session to
+        their default timeouts."""
         return self._signal(broker, role, lambda ids: c.Kill(ids, is_silent=silent))
 
     def pause(self, broker: int | None = None, **role: Unpack[Role]) -> int:
@@ -75,7 +77,9 @@ class BreakingMethods(RunningCluster):
         min_faults: int = 0,
     ) -> Chaos:
         """Break the cluster by a scenario of `kcluster chaos ls` or a file, for `duration` seconds.
-        Returns at once. If fewer than `min_faults` faults strike, its end raises UsageError."""
+        Returns at once, or raises UsageError if the scenario cannot begin. If fewer than
+        `min_faults` faults strike, its end raises UsageError; `report` has the verdict anyway.
+        If the program ends first, the process of the scenario repairs the cluster and ends."""
         return Chaos(self.name, scenario, duration, seed, min_faults)
 
     def _signal(

@@ -47,11 +47,19 @@ class CopyMethods(RunningCluster):
         has its settings for TLS and authentication, or names a properties file, and `registry` is
         the URL of its schema registry. With `follow_until`, new records are copied until that
         function returns true. The `options` are those of the command: `last`, `since`, `keys`,
-        `sample`, `mask`, `strict`, `schemas`, `replicas`, `config` and `acls`.
+        `sample`, `mask`, `strict`, `schemas`, `replicas`, `config` and `acls`. For example,
+        `sample=0.01` is `--sample 1%`, `config={...}` is `-X`, and `schemas=False` is
+        `--no-schemas`. The URL of the registry can have a user and a password; a password in the
+        properties file is not used for it.
 
-        Returns the plan and the result. Raises UsageError if a cluster fails or the plan has a
-        refusal, and CheckFailed if the clusters differ afterwards. With `check=False`, refusals
-        and differences only stand in the report."""
+        Returns the plan and the result, whose `notes` have the warnings. Raises UsageError if a
+        cluster fails, the plan has a refusal, or `follow_until` ends the copy before it has caught
+        up, and CheckFailed if the clusters differ afterwards. With `check=False`, refusals and
+        differences only stand in the report.
+
+        Cancelling `AsyncCluster.copy` completes a copy that follows and has caught up; any other
+        saves its position. The task raises CancelledError only then, so nothing is written
+        afterwards."""
         from kcluster.tools.copy import report, request, run  # noqa: PLC0415 - rarely needed
 
         other = target if source is None else source

@@ -92,6 +92,9 @@ class BegunFault:
 
 
 class Faults:
+    """The faults of `kcluster fault`, as `cluster.fault`. Times are in seconds. A fault ends with
+    its `with` block, after `duration`, or with `heal`."""
+
     def __init__(self, command: Command) -> None:
         self._command = command
 

@@ -134,6 +134,10 @@ def add(
 ) -> None:
     """Allow users to do something, or deny it.
 
+    Kafka matches an IPv6 host only in Java's notation, such as 0:0:0:0:0:0:0:1. In kcluster, an
+    allow also matches as ::1, and a deny in every notation. The command warns of a host that Kafka
+    would not match.
+
     \b
     kcluster acl add --allow-principal User:alice --producer --topic orders
     kcluster acl add --allow-principal User:alice --consumer --topic orders --group billing

@@ -72,6 +72,8 @@ def start_broker(
 ) -> None:
     """Start brokers and wait until they are ready.
 
+    After a silent kill, --timeout counts from the end of the broker's session.
+
     \b
     kcluster start-broker 2
     kcluster start-broker --all

@@ -99,7 +99,10 @@ def show(
 ) -> None:
     """Show which certificate brokers have.
 
-    The file of the CA is what clients need to trust the cluster.
+    The file of the CA is what clients need to trust the cluster. The brokers' certificate is valid
+    for 825 days, and `kcluster cert good` makes a new one. It names localhost, the names by which
+    Docker and Podman reach their host, the hosts given to `kcluster up`, and this machine's host
+    name if brokers listen on its address.
 
     \b
     kcluster cert show
@@ -129,11 +132,16 @@ def client(
     name: str = argument("USER", "A name, or a whole subject (CN=alice,OU=Dev)."),
     cluster: ClusterName = DEFAULT_CLUSTER,
 ) -> None:
-    """Make a certificate for a client.
+    """Make a client certificate, for mTLS.
 
     It tells brokers who the client is, if the cluster was started with
-    `-X ssl.client.auth=required` or `requested`. The command prints the path of its file, which
-    also has the key.
+    `-X ssl.client.auth=required` or `requested`, and without --auth. The command prints the path of
+    its file, which also has the key. `kcluster env --user USER` prints the settings for it.
+
+    In ACLs, the client is its subject, such as User:CN=alice, unless `ssl.principal.mapping.rules`
+    changes that. The patterns of these rules have Java's meaning. `kcluster up` refuses those that
+    it cannot apply as Java does, such as Unicode classes, nested classes, and flags other than i
+    and s.
 
     \b
     kcluster cert client alice

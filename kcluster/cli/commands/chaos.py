@@ -26,7 +26,12 @@ def report(
 
     Each kcluster load, chaos run and kill-broker --check stores its verdict: what was lost,
     duplicated, reordered or different between replicas, and why. The exit code is 0 whatever the
-    verdict says. The HTML page has a time line, and needs no other file.
+    verdict says. The HTML page has a timeline, and needs no other file.
+
+    JUnit XML has a failure if the run ended with exit code 11, the program failed or too few faults
+    struck, and an error if not everything could be checked. In JSON, the verdict is ok, violated (a
+    guarantee does not hold), lost (as acks=1 allows), incomplete (not everything could be checked)
+    or untested (fewer faults struck than --min-faults).
 
     \b
     kcluster chaos report -o html > verdict.html

@@ -47,7 +47,18 @@ def run(
     So does your program, if you name one: it finds the cluster in KAFKA_BOOTSTRAP_SERVERS. The run
     ends when the program does. The verdict says first how many faults struck until then. Its counts
     are those of the load: kcluster test-app judges the records of a program. Here, the program only
-    gets warnings, such as for acks=1, which do not change the exit code.
+    gets warnings, such as for acks=1, which do not change the exit code. They cover producers that
+    use TCP and begin to write during the run, and the keys of about the first 50,000 records of
+    each topic. JSON has them as program_warnings.
+
+    With --duration, a program that still runs at the end gets SIGTERM, as do its descendants, and
+    SIGKILL 10 s later. Its exit code then does not count.
+
+    Each process that is killed, stopped, restarted or paused counts as one fault, as does each
+    move of the clock and each injected fault, even if no request meets it. Commands from other
+    terminals count, too. Repairs and refused steps do not. A step takes effect a little after its
+    time in the scenario, because its command has to start. After a silent kill, the interval of its
+    step counts from the fencing of the broker.
 
     The exit code is 11 if a promise was broken or an acknowledged record is missing, also where
     --acks 1 allows that. Otherwise it is that of the program, or 10 if that is 0 and not everything

@@ -54,6 +54,8 @@ def down(
 ) -> None:
     """Stop a cluster and keep its data.
 
+    --force also ends a cluster that does not respond. Acknowledged records are kept.
+
     \b
     kcluster down
     kcluster down --all --force

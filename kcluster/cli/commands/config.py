@@ -64,6 +64,10 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
 
     The command also checks the config files, and reports unknown keys and invalid values.
 
+    Tables and variables have the name of a command as --help lists it, and also apply to its
+    synonyms: [topic.delete] applies to `topic rm`. A typed -c overrides the settings `all` of down
+    and `missing` of forget, and the side of copy that is not typed.
+
     \b
     kcluster config show
     """

@@ -152,6 +152,12 @@ def consume(
     --grep also searches that JSON. The option -f prints the stored bytes. On a terminal, control
     characters in records are printed as escapes.
 
+    --grep compares UTF-8, and also finds characters that JSON has escaped. It cannot be used with a
+    group. Without a match, the exit code is still 0. If the registry fails, only the stored bytes
+    are searched, and with -e the exit code is 1.
+
+    Without -e, the command waits for a topic that does not exist yet, and then reads all of it.
+
     \b
     kcluster consume orders --from start -e
     kcluster consume orders -g billing              # as a member of a group

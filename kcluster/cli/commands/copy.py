@@ -60,7 +60,9 @@ def copy(
     ),
     key: list[str] | None = option("-k, --key KEY", "Only records with this key; can be repeated."),
     sample: str | None = option(
-        "--sample PERCENT", "Only the records of this share of the keys, such as 1%."
+        "--sample PERCENT",
+        "Only the records of this share of the keys, such as 1%; the same keys in each topic and"
+        " run.",
     ),
     mask: Path | None = option("--mask FILE", "Replace personal fields by the rules in this file."),
     strict: bool = flag(
@@ -84,7 +86,15 @@ def copy(
 
     It shows a plan, copies records, settings, schemas and the offsets of groups, and compares both
     sides. Without --from or --to, that side is the cluster of -c. After an interruption, the same
-    command goes on. The exit code is 11 if the sides differ.
+    command goes on. The exit code is 11 if the sides differ, 1 if the plan has a refusal, and 130
+    if Ctrl-C came before the copy had caught up.
+
+    The internal topics are __*, *.internal, *-internal and _schemas. A new topic gets at most one
+    replica for each running broker of the target. An existing one gets more partitions and a larger
+    max.message.bytes if it needs them.
+
+    With --follow, new partitions, schemas and offsets of groups are copied every 5 seconds, and so
+    are new topics unless topics are named. A second Ctrl-C stops at once.
 
     \b
     kcluster copy --from prod:9092 orders --last 10000

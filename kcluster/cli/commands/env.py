@@ -57,12 +57,16 @@ def env(
 
     KAFKA_BOOTSTRAP_SERVERS has the bootstrap address for Kafka clients. With TLS and
     authentication, there are also KAFKA_SECURITY_PROTOCOL, KAFKA_SSL_CA_LOCATION,
-    KAFKA_SASL_MECHANISM, KAFKA_SASL_USERNAME and KAFKA_SASL_PASSWORD. SCHEMA_REGISTRY_URL has the
-    address of a schema registry. With the other variables, all kcluster commands in the same shell
-    use this cluster.
+    KAFKA_SASL_MECHANISM, KAFKA_SASL_USERNAME and KAFKA_SASL_PASSWORD, and for a user with a client
+    certificate KAFKA_SSL_CERTIFICATE_LOCATION. SCHEMA_REGISTRY_URL has the address of a schema
+    registry. With the other variables, all kcluster commands in the same shell use this cluster.
 
     --for prints the settings of Kafka's own clients (java), kafka-python, KafkaJS (node), franz-go
     or librdkafka, which the clients for most other languages use.
+
+    With OAUTHBEARER alone, the settings read the token from a file; Java needs the packages
+    jackson-databind and jose4j for that. aiokafka takes a token as kafka-python does, Sarama as
+    `config.Net.SASL.TokenProvider`, and @platformatic/kafka as `sasl.token`.
 
     \b
     eval "$(kcluster env)"                     # bash, zsh

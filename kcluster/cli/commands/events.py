@@ -83,6 +83,9 @@ def events(
 
     Events are process starts and ends, leader elections, ISR changes, new segments and more.
 
+    A cluster keeps its newest 8 to 16 MiB of events, and also the newest 1 to 2 MiB of the types
+    process, broker and chaos. The command says when older events are gone.
+
     \b
     kcluster events -f --type election,isr     # watch the brokers react to a failure
     """

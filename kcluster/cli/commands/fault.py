@@ -40,7 +40,7 @@ stopped. Several faults can be active at the same time.
 Drop = Annotated[bool, shared("--drop", "Lose messages. This is the default.")]
 Delay = Annotated[str | None, shared("--delay TIME", "Deliver messages this much later.")]
 Rate = Annotated[
-    str | None, shared("--rate BYTES", "Transfer at most this much per second, such as 100k.")
+    str | None, shared("--rate BYTES", "Bytes per second to each receiver, such as 100k.")
 ]
 Share = Annotated[
     str | None, shared("--share PERCENT", "Affect only this share of the messages, such as 10%.")
@@ -52,7 +52,8 @@ ForTime = Annotated[str | None, shared("--for TIME", "End the fault after this t
 def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE) -> None:
     """List the active faults.
 
-    STRUCK says how many requests have met a request fault.
+    STRUCK says how many requests have met a request fault. A late request counts from the start of
+    its delay.
 
     \b
     kcluster fault ls
@@ -90,7 +91,7 @@ def wait(
     timeout: str = option("--timeout TIME", "Give up after this time.", default="30s"),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
-    """Wait until a request fault has struck.
+    """Wait until a request fault has struck, and name the clients.
 
     The command fails at once when the fault has ended before that.
 
@@ -135,8 +136,12 @@ def link(
 ) -> None:
     """Lose, delay or repeat messages between processes.
 
-    The processes keep their connections to clients. A link in quotes can also name its direction:
-    '1>2' is the same as 1-2 with --one-way.
+    This simulates a network partition, or a bad network. The processes keep their connections to
+    clients, and a process that is on neither side hears everybody. A link in quotes can also name
+    its direction: '1>2' is the same as 1-2 with --one-way.
+
+    Delayed messages keep their order, unless --reorder is given. Up to 10,000 messages or 64 MiB
+    wait in the process that sends them, and further ones are lost.
 
     \b
     kcluster fault link 1-2 --for 10s
@@ -184,7 +189,7 @@ def clients(
     """Lose or delay what clients and brokers send each other.
 
     A client whose response is lost does not know whether its request was carried out. TCP transfers
-    all bytes in order or none, so a connection stands still after a loss, until the fault ends.
+    all bytes in order or none, so a connection stalls after a loss, until the fault ends.
 
     \b
     kcluster fault clients 2 --delay 200ms
@@ -234,6 +239,15 @@ def request(
     Without the ids of brokers, all brokers do so, and each counts the requests that it receives.
     Without --after, a request fails before it takes effect.
 
+    If a request names several topics or partitions, only that of --topic or --partition gets the
+    error. A delay, a missing response and a closed connection hit the whole request. A ShareFetch
+    fails as a whole, so that its member opens a new session.
+
+    An incremental fetch (KIP-227) counts as a request for all partitions of its session.
+    FETCH_SESSION_ID_NOT_FOUND, which also drops the session, INVALID_FETCH_SESSION_EPOCH and
+    FETCH_SESSION_TOPIC_ID_ERROR strike only such fetches, and each as a whole. So they never strike
+    a client that reads without sessions, such as kcluster's own.
+
     \b
     kcluster fault request --api Produce --topic orders --error NOT_LEADER_OR_FOLLOWER --times 3
     kcluster fault request --api Produce --after --no-answer --times 1   # written, not confirmed
@@ -281,9 +295,14 @@ def disk(
     A log that cannot be written takes no more records until its broker has started anew. When the
     fault ends, such brokers are restarted. To lose unsynced data: kcluster kill-broker --power-loss
 
+    On a full disk, the last write is cut short, and the restart removes that part. The coordinator
+    ends when it cannot write its metadata. A cluster with -X fault.injection.enable=false has no
+    faults of disks.
+
     \b
     kcluster fault disk 2 --full --for 30s
     kcluster fault disk 2 --slow 50ms
+    kcluster fault disk coordinator --full
     kcluster fault disk --all --error EIO --topic orders
     """
     from kcluster.wire.bus.faults import DiskFault

@@ -122,6 +122,9 @@ def describe(
     A share group has start offsets in place of committed ones. In a cluster of this machine, its
     records in flight are shown too: how often each was delivered, and who holds its lock.
 
+    The table has at most 10 ranges of such records for each partition, and -o wide has all. The
+    members of a group that is no classic, consumer, share or streams group are not known.
+
     \b
     kcluster group describe billing
     """
@@ -248,7 +251,8 @@ def evict(
     """Remove members from a group at once.
 
     Their partitions go to other members before their sessions have ended. A member that still runs
-    joins again.
+    joins again. Records that a member of a share group holds stay locked until its connection or
+    their lock ends.
 
     \b
     kcluster group evict billing worker-1

@@ -112,6 +112,12 @@ def kill_broker(
     passed. The exit code is 124 when the step that --wait names is not reached in time. It is 11
     when --check finds lost, duplicated or reordered records, whatever else has failed.
 
+    After a silent kill, the broker cannot register again until its session has ended. A restart of
+    the coordinator begins that session anew; a restart of the cluster or a restored snapshot ends
+    it. --silent is refused with --signal TERM or INT, and for the coordinator alone.
+
+    With --power-loss, the ids of all brokers and --coordinator, the whole machine loses its power.
+
     \b
     kcluster kill-broker 2
     kcluster kill-broker --leader-of orders-0 --wait recovered

@@ -91,7 +91,12 @@ def load(
     --share, it is also 11 if a record is delivered after its confirmed acceptance or too often, or
     is archived too early.
 
-    `kcluster chaos report` shows the result again, also as a page with a time line.
+    --transactions also fences some producers. The report counts the records that fail on purpose
+    as ABORTED_ON_PURPOSE and PRODUCER_FENCED, and has no time without service. With --bootstrap,
+    the number of faults is not known.
+
+    Each open TUI of the cluster shows the figures of the load. `kcluster chaos report` shows the
+    result again, also as a page with a timeline.
 
     \b
     kcluster load --duration 30s --rate 5000 -g readers

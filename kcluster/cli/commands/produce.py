@@ -142,6 +142,9 @@ def produce(
 
     A topic that does not exist is created, unless the cluster forbids that.
 
+    A record that is given up after --delivery-timeout may have been written all the same. With
+    --no-idempotence, each repetition after --request-timeout may be stored as a duplicate.
+
     \b
     kcluster produce orders hello -k greeting
     kcluster produce orders --rate 100 < lines.txt

@@ -30,8 +30,11 @@ def reset(
 
     All faults end, and all brokers run again. Topics, groups, schemas, users, ACLs, quotas and
     changed configs are deleted. Then the cluster gets again what it was given at its start, by
-    kcluster.toml, --topic and --schemas. Its addresses, its brokers and its clock stay as they are.
-    For the offsets of one group, use `kcluster group reset`.
+    kcluster.toml, --topic and --schemas. The file is read again. The addresses, the number of
+    brokers, the clock and the passwords of the file's users stay as they are.
+
+    Stop your consumers first: one that runs on keeps its position in a deleted topic. For the
+    offsets of one group, use `kcluster group reset`.
 
     \b
     kcluster reset -c dev --confirm dev

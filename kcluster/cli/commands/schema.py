@@ -37,7 +37,8 @@ app = typer.Typer(
     help="""List, show, register, check and delete schemas.
 
 The commands use the registry of a cluster that was started with --schema-registry, or any other
-registry with --registry URL.
+registry with --registry URL. A request that fails for a temporary reason, such as the status 429 or
+503, is repeated up to 3 times within 90 s, and never earlier than its Retry-After says.
 """,
     no_args_is_help=True,
 )
@@ -142,7 +143,16 @@ def register(
     """Register schemas, after the files to which they refer.
 
     The file orders-value.avsc has the subject orders-value. A schema that its subject has already
-    gets no new version.
+    gets no new version. In a directory, common/money.proto has the subject common/money, unless its
+    name ends with -key or -value. Hidden files and links to directories are left out, and so is a
+    .json file that holds example data; --type json registers a named file in any case.
+
+    A reference is looked for among the files first, beginning in the directory of the file, and
+    then among the latest versions in the registry. Avro refers to a full name, JSON Schema to an
+    $id or a path, and Protobuf to a path. References must not form a cycle.
+
+    A .proto file also gets a subject for each path by which it is imported, such as
+    common/money.proto, because serializers with auto.register.schemas=false look for it there.
 
     \b
     kcluster schema register orders-value.avsc
@@ -182,6 +192,12 @@ def check(
     """Check whether schemas are compatible with their subjects.
 
     The command registers nothing. It names each incompatibility, and exits with 1 if there is one.
+    It finds subjects and references as `kcluster schema register` does. A file whose subject does
+    not exist passes as a first version, with a warning if another subject has the same type.
+
+    --against pairs files by their subjects, and two single files whatever their names are. A file
+    that only one side has is named, and fails only if it is new and --existing is given. If nothing
+    was compared, the exit code is 2.
 
     \b
     kcluster schema check orders-value.avsc --existing

@@ -70,7 +70,10 @@ def restore(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, timeout: Timeout
 
     Everything that was written since is lost. The snapshot can be used again. Clients lose their
     connections, and go on in the restored cluster. Only producers with a transactional id have
-    to be started anew.
+    to be started anew, and transactions that were open in the snapshot are aborted.
+
+    All processes restart with the data, the brokers, the settings and the clock of the snapshot;
+    only what kcluster up sets stays as it is. Brokers that did not run when it was saved stay down.
 
     \b
     kcluster snapshot restore before-the-test

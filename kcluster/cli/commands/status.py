@@ -80,6 +80,15 @@ def status(
     The exit code is 10 when the cluster has a problem, which is then listed. With --bootstrap, it
     shows what any Kafka cluster tells a client.
 
+    A broker of that cluster is `running`, `no response` (the cluster lists it, but this client
+    cannot reach it), `fenced` (registered but not alive; Kafka tells this from 4.0 on), or `gone`
+    (it has replicas, but is not listed). The cluster is `unavailable` when a partition has no
+    leader or no broker responds, and `degraded` with any other problem.
+
+    In its JSON, figures that are not known are empty or 0, and min_isr is then 1.
+    `external.unknown` says why. A broker that does not respond is `running` there, and is listed in
+    `external.silent`.
+
     \b
     kcluster status --watch
     kcluster status --wait-healthy --timeout 1m

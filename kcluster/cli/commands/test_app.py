@@ -39,14 +39,22 @@ def test_app(
     input: list[str] | None = option(
         "-i, --input TOPIC=FILE",
         "Records for a topic that the program reads: one value in each line, or lines as kcluster"
-        " consume -o jsonl prints them. Can be repeated. With --feed, only FILE.",
+        " consume -o jsonl prints them. Use the second form if a value has a field `value`."
+        " A file has 10 to 20,000 records, and at most 16 MiB. They replace the topic's records in"
+        " kcluster.toml. Can be repeated. With --feed, only FILE.",
     ),
     expect: Expect = option("--expect", "What the program promises.", Expect.AT_LEAST_ONCE),
     strict: bool = flag("--strict", "Fail at warnings, too."),
     trial: list[str] | None = option("--trial NAME", "Run only this trial; can be repeated."),
-    keep: bool = flag("--keep", "Leave the cluster of --trial running, for kcluster top."),
+    keep: bool = flag(
+        "--keep",
+        "Leave the cluster of --trial running, for kcluster top. The program's output is in"
+        " logs/program-1.log in the cluster's directory.",
+    ),
     lookup: list[str] | None = option(
-        "--lookup TOPIC=FILE", "Records for a topic that is written before the program starts."
+        "--lookup TOPIC=FILE",
+        "Records for a topic that is written before the program starts. They replace the topic's"
+        " records in kcluster.toml.",
     ),
     results: list[str] | None = option(
         "--results TOPIC", "Compare only this topic, not all that get results; can be repeated."
@@ -55,30 +63,44 @@ def test_app(
         "--last-value TOPIC", "Compare only the last value of each key in this topic."
     ),
     ignore: list[str] | None = option(
-        "--ignore FIELD", "Do not compare this field, such as value.attempt; can be repeated."
+        "--ignore FIELD",
+        "Do not compare this field, such as value.attempt or 'header retries'; can be repeated."
+        " Fields that vary without faults are left out anyway: in keys, headers, nested JSON and"
+        " the columns of other text.",
     ),
     state: str = option(
         "--state COMMAND",
-        "Shell command that prints the results in a database, one in each line.",
+        "Shell command that prints the results in a database, one in each line. Leave out columns"
+        " that the database generates, such as serial ids.",
         "",
     ),
     reset: str = option(
-        "--reset COMMAND", "Shell command that deletes them before each run. Runs take turns.", ""
+        "--reset COMMAND",
+        "Shell command that deletes the results of --state before each run. Runs then take turns. A"
+        " database file that the program creates in its working directory needs no reset.",
+        "",
     ),
     feed: str = option(
         "--feed COMMAND",
         "Shell command that gives the program one record of --input, which it reads from standard"
-        " input. Exit code 0 says that the program has acknowledged it.",
+        " input; the key is in KCLUSTER_KEY. Exit code 0 says that the program has acknowledged"
+        " the record.",
         "",
     ),
     timeout: str = option(
         "--timeout TIME", "Longest time for the program to start, or to commit again.", "75s"
     ),
     settle: str = option(
-        "--settle TIME", "Results are complete when none has come for this time.", "2s"
+        "--settle TIME",
+        "Results are complete when none has come for this time. Raise it for a program that writes"
+        " results long after it has committed their input.",
+        "2s",
     ),
     jobs: int | None = option(
-        "-j, --jobs N", "Number of runs at once. By default, what the machine allows.", min=1
+        "-j, --jobs N",
+        "Number of runs at once. By default, what memory and processors allow. With --port or"
+        " --reset, runs take turns.",
+        min=1,
     ),
     brokers: start.Brokers = 3,
     topic: start.NewTopics = None,
@@ -105,7 +127,13 @@ def test_app(
 
     The exit code is 11 if the expectation is broken, and 10 if there is no verdict. A lost record
     breaks at-least-once. Duplicates, wrong totals and processed records of aborted transactions
-    also break exactly-once. Other findings are warnings.
+    also break exactly-once. Other findings are warnings. With -o wide, each finding is explained,
+    also those with the same cause.
+
+    The clusters take the options of `kcluster run`, and the program gets the same variables. By
+    default, topics have 2 partitions, and min.insync.replicas is 2. Each instance of the program
+    has its own directory, TMPDIR and java.io.tmpdir, and a free port in PORT unless that is set.
+    The commands of --state, --reset and --feed get the same directory and variables.
 
     \b
     kcluster test-app --input in=orders.jsonl -- python app.py

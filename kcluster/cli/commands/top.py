@@ -74,7 +74,11 @@ def top(
     to kill, pause and restart brokers. Press ? for the list of keys. To select text with the mouse,
     hold Shift, or use --no-mouse.
 
-    With --bootstrap it shows any Kafka cluster, and changes nothing there.
+    With --bootstrap it shows any Kafka cluster, and changes nothing without --allow-changes.
+
+    --web needs the extra `web`. It serves at most 8 tabs, and the other options apply to each. Its
+    address has a token that is new at each start. Besides IP addresses, only localhost and the
+    printed host name are accepted.
 
     \b
     kcluster top --read-only

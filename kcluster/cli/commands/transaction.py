@@ -98,7 +98,9 @@ def describe(
     """Show transactions, and which partitions wait for them.
 
     Consumers with read_committed read up to the last stable offset, where the first open
-    transaction of a partition begins.
+    transaction of a partition begins. The metric kafka_cluster_partition_laststableoffsetlag counts
+    the records that they cannot read yet, and `kcluster events --type transaction` shows the
+    transactions that the cluster has aborted.
 
     \b
     kcluster transaction describe billing

@@ -98,17 +98,19 @@ def up(
     host: str | None = option(
         "--host ADDRESS,...",
         "Addresses on which brokers listen (127.0.0.1 for a new cluster; 0.0.0.0 means"
-        " all IPv4 addresses).",
+        " all IPv4 addresses, :: all addresses). With 127.0.0.1, they also listen on ::1.",
     ),
     containers: bool | None = option(
         "--containers/--no-containers",
-        "Also listen on the network bridges of Docker and Podman, for clients in containers.",
+        "Also listen on the network bridges of Docker and Podman that exist now, for clients in"
+        " containers.",
         show_default=False,
     ),
     listen: list[str] | None = option(
         "--listen ADDRESS:PORT=NAME",
         "Add a listener: the address and port of the first broker, and the host name that"
-        " its clients get.",
+        " its clients get. With NAME:PORT, they also get other ports. Can be repeated; ''"
+        " removes all.",
     ),
     advertise: AdvertisedHost = None,
     tls: Tls = None,

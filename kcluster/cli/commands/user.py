@@ -63,6 +63,9 @@ def add(
 ) -> None:
     """Add a user.
 
+    A password is never an argument, because other users of the machine could see it. As in Kafka, a
+    name that is not ASCII can authenticate with PLAIN, but not with SCRAM.
+
     \b
     kcluster user add alice
     kcluster user add bob --password-file bob.txt

@@ -30,6 +30,9 @@ def verify(
     It also compares the replicas of each partition. The cluster can be running or stopped. The exit
     code is 11 if something is damaged.
 
+    In-sync replicas have to be equal byte by byte below the high watermark. In a topic that is or
+    was compacted, each replica has to have the last record of each key from its log start on.
+
     \b
     kcluster verify -o json
     """

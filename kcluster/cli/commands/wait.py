@@ -73,6 +73,9 @@ def group(
 ) -> None:
     """Wait until a group has its members, or no lag.
 
+    Once the members of a group have left, Kafka knows only the topics in which it has committed.
+    --topic adds another one.
+
     \b
     kcluster wait group billing --members 2
     kcluster wait group billing --no-lag --timeout 1m

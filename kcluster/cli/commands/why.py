@@ -64,7 +64,9 @@ def why(
     If the cluster runs, a transaction that holds back consumers with read_committed is shown, too.
 
     For a group, it prints who joined, left or was too late, which partitions moved, and for how
-    long nobody read them.
+    long nobody read them. That time ends with the assignment, before the client's first fetch, and
+    begins anew when the group coordinator changes. With the consumer protocol, the generation is
+    the group epoch.
 
     For both, it prints the records that members of a share group did not accept, those with the
     most deliveries first: who had them, and why they came back.

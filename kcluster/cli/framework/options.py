@@ -52,7 +52,10 @@ SaveReadOnlyAs = Annotated[
 IfExists = Annotated[bool, shared("--if-exists", "Do not fail for a name that does not exist.")]
 
 IfNotExists = Annotated[
-    bool, shared("--if-not-exists", "Do not fail if the name exists; then nothing is changed.")
+    bool,
+    shared(
+        "--if-not-exists", "Do not fail if the name exists; then nothing is compared or changed."
+    ),
 ]
 
 DryRun = Annotated[bool, shared("-n, --dry-run", "Print the plan and change nothing.")]

@@ -56,7 +56,7 @@ AdvertisedHost = Annotated[
     shared(
         "--advertise NAME",
         "Host name that brokers give to clients, instead of the address to which the"
-        " client connected.",
+        " client connected; '' removes it.",
     ),
 ]
 
@@ -84,14 +84,19 @@ StartTimeout = Annotated[
 
 BrokerConfigs = Annotated[
     list[str] | None,
-    shared("-X KEY=VALUE", "Set a broker config; can be repeated.", callback=defaults.with_file),
+    shared(
+        "-X KEY=VALUE",
+        "Set a broker config; can be repeated. A start with -X replaces the -X of earlier starts.",
+        callback=defaults.with_file,
+    ),
 ]
 
 Tls = Annotated[
     bool | None,
     shared(
         "--tls/--no-tls",
-        "Clients connect with TLS. The cluster makes a certificate.",
+        "Clients connect with TLS. The cluster makes a certificate. For mTLS, see"
+        " docs/guides/security.md.",
         show_default=False,
     ),
 ]

@@ -1,7 +1,7 @@
 """A broker serves Kafka clients, replicates partitions, and coordinates groups and transactions.
 
 Begin with `broker.py`: `BrokerCore` builds the parts, and passes events on to them. A file uses
-only files of lower layers (see "Layers of a broker" in `docs/internals/architecture.md`).
+only files of lower layers (see the contract "inside a broker" in `pyproject.toml`).
 
     admission, requests                  requests of clients: served now or later, and decoded
     metadata_updates                     metadata from the controller, for all parts

@@ -4,7 +4,8 @@ A descriptor has no comments, and does not tell how the name of a type was writt
 shortest usual name, and the normalized text has the full name, as in Confluent's registry.
 
 A record names its message type by position. So the text keeps the order of message types, also of
-those that protoc generates for maps and groups.
+those that protoc generates for maps and groups. Generated code counts the entry of a map as a
+nested type, and Java's deserializer does not when the text says `map<K, V>`.
 """
 
 from __future__ import annotations

@@ -43,7 +43,7 @@ class Mutant:
     what: str
     """What goes wrong, in a sentence."""
     breaks: str
-    """Ids of invariants and rules in docs/reference/guarantees.md, and names of anomalies."""
+    """Ids of invariants and rules in docs/internals/invariants.md, and names of anomalies."""
     bugs: tuple[str, ...]
     """The bug reports of Kafka or other systems; empty for a bug that we thought of."""
     patches: tuple[Patch, ...]

@@ -3,6 +3,11 @@
 Brokers count retention from the timestamps of records (Kafka's UnifiedLog), and refuse or replace
 timestamps (LogValidator). So a topic gets such settings only when its records have been compared.
 Both sets are derived from the source alone, so they are the same after an interruption.
+
+A topic that differs from the source keeps the settings of the copy, because the target may have the
+only copy of some records. The real settings come in an order that cannot lose records: the lags of
+compaction, the cleanup policy, and retention last. If the target refuses or ignores one of them, so
+that it could delete records that the source keeps, the later ones are not set.
 """
 
 from __future__ import annotations

@@ -59,7 +59,10 @@ class Tried(msgspec.Struct):
 
 def run_trials(program: Sequence[str], inputs: Mapping[str, str | Path], **options: Any) -> Report:
     """Do what `kcluster test-app` does. `inputs` has a file for each topic that the program reads,
-    and `options` are the fields of `Plan`, such as `expect="exactly-once"`.
+    and `options` are the fields of `Plan`, such as `expect="exactly-once"`. The others are
+    `strict`, `trials`, `lookups`, `outputs` (for `--results`), `last_value`, `ignore`, `feed`,
+    `state`, `reset`, `topics`, `env`, `timeout`, `settle`, `jobs`, `keep`, and `cluster` with
+    arguments of `Cluster`.
 
     Returns the report if the expectation holds. Raises CheckFailed with the text of the verdict if
     it is broken, and Unhealthy if there is no verdict."""
