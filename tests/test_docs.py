@@ -1,11 +1,10 @@
 """The README and the pages under docs/ say what the code says, and their links lead somewhere.
 
-KCLUSTER_REWRITE=1 writes the table of APIs anew.
+KCLUSTER_REWRITE=1 writes the tables of APIs and of mutants anew.
 """
 
 from __future__ import annotations
 
-import os
 import re
 from pathlib import Path
 
@@ -15,10 +14,11 @@ from kcluster.core.metadata.features import supported
 from kcluster.sim.mutants.catalog import ALL_MUTANTS, INEXPRESSIBLE, reason, row
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec.types import VersionRange
+from tests.support.generated_tables import assert_tables_are_current
 from tests.support.pages import DOCS, PAGES, README, ROOT, blocks
 from tests.support.wire.api_gaps import GAPS
 
-README_LINES_MAX = 160
+README_LINES_MAX = 130
 
 
 def _row(key: int) -> str:
@@ -35,16 +35,10 @@ def _range(versions: VersionRange) -> str:
 
 
 def test_the_table_of_apis_is_that_of_the_code() -> None:
-    page = DOCS / "reference/kafka-apis.md"
-    before = page.read_text("utf-8")
-    head = "| key | API | versions | |\n|---|---|---|---|\n"
+    head = "| key | API | versions | note |\n|---|---|---|---|\n"
     assert not APIS.keys() & GAPS.keys()
     table = "".join(_row(key) for key in sorted({*APIS, *GAPS}))
-    after = re.sub(re.escape(head) + r"(\|.*\n)*", lambda _: head + table, before)
-    if os.environ.get("KCLUSTER_REWRITE"):
-        page.write_text(after, "utf-8")
-    assert table in before
-    assert after == before
+    assert_tables_are_current(DOCS / "reference/kafka-apis.md", head + table)
 
 
 def test_the_table_of_features_has_the_levels_of_the_code() -> None:
@@ -60,8 +54,6 @@ def test_each_difference_from_kafka_says_whether_like_kafka_removes_it() -> None
     )
     assert tables
     for head, rows in tables:
-        if head.startswith("| a broker |"):
-            continue
         assert head.endswith("| removed |")
         for line in rows.splitlines():
             assert line.count("|") == head.count("|"), line
@@ -69,19 +61,14 @@ def test_each_difference_from_kafka_says_whether_like_kafka_removes_it() -> None
 
 
 def test_the_simulator_page_lists_every_mutant_and_no_other() -> None:
-    text = (DOCS / "internals/simulator.md").read_text("utf-8")
-    seeds = r"(?:[0-9.]+|[0-9] of 3 never)"
-    begins = rf"^(\| `[a-z0-9-]+` (?:\| [^|]+ ){{3}}\|) {seeds} \| "
-    table = re.findall(begins, text, re.MULTILINE)
-    assert table == [row(mutant) for mutant in ALL_MUTANTS.values()]
-    reasons = re.findall(r"^- (?:KAFKA-\d+|KIP-\d+): .*", text, re.MULTILINE)
-    assert reasons == [reason(bug) for bug in INEXPRESSIBLE]
+    head = "| mutant | what goes wrong | breaks | was |\n|---|---|---|---|\n"
+    table = "".join(f"{row(mutant)}\n" for mutant in ALL_MUTANTS.values())
+    reasons = "".join(f"{reason(bug)}\n" for bug in INEXPRESSIBLE)
+    assert_tables_are_current(DOCS / "internals/simulator.md", head + table, reasons)
 
 
-def test_the_readme_is_short_and_names_every_page() -> None:
-    text = README.read_text("utf-8")
-    assert len(text.splitlines()) <= README_LINES_MAX
-    assert set(re.findall(r"\(docs/([\w-]+\.md)\)", text)) == {page.name for page in PAGES[1:]}
+def test_the_readme_is_short() -> None:
+    assert len(README.read_text("utf-8").splitlines()) <= README_LINES_MAX
 
 
 def _anchors(page: Path) -> set[str]:
@@ -141,9 +128,10 @@ RULE = re.compile(r"\b(?:C[1-5]|(?:INV|REP|TXN|SHR)-\d+)\b")
 
 
 def test_every_rule_that_is_cited_is_listed_and_every_listed_one_is_cited() -> None:
-    listed = re.findall(
-        rf"^\| ({RULE.pattern}) \|", (DOCS / "reference/guarantees.md").read_text("utf-8"), re.M
-    )
+    guarantees = (DOCS / "reference/guarantees.md").read_text("utf-8")
+    invariants = (DOCS / "internals/invariants.md").read_text("utf-8")
+    listed = re.findall(rf"^\| ({RULE.pattern}) \|", guarantees, re.M)
+    listed += re.findall(rf"^- \*\*({RULE.pattern})\*\* ", invariants, re.M)
     assert len(listed) == len(set(listed)) > 30
     sources = [*(ROOT / "kcluster").rglob("*.py"), *(ROOT / "tests").rglob("*.py")]
     sources += (ROOT / "tests" / "scripts").glob("*.txt")

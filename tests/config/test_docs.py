@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import re
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -11,6 +9,7 @@ from kcluster.config import BROKER_SETTINGS, TOPIC_SETTINGS, Definition
 from kcluster.config.brokers import SYNONYMS
 from kcluster.config.groups import GROUP_SETTINGS
 from tests.support.config.kafka_defaults import DEFAULTS, KAFKA
+from tests.support.generated_tables import assert_tables_are_current
 
 PAGE = Path(__file__).parents[2] / "docs" / "reference/settings.md"
 
@@ -45,7 +44,7 @@ def broker_settings() -> str:
     of_topics = {definition.synonym for definition in TOPIC_SETTINGS.values()} | {
         other for others in SYNONYMS.values() for other in others
     }
-    return "| setting | default | while running | |\n|---|---|---|---|\n" + rows(
+    return "| setting | default | while running | meaning |\n|---|---|---|---|\n" + rows(
         *(
             (
                 f"`{definition.name}`",
@@ -60,7 +59,7 @@ def broker_settings() -> str:
 
 
 def own_settings(definitions: dict[str, Definition], of: str) -> str:
-    return f"| setting | default | default of all {of} | |\n|---|---|---|---|\n" + rows(
+    return f"| setting | default | default of all {of} | meaning |\n|---|---|---|---|\n" + rows(
         *(
             (
                 f"`{definition.name}`",
@@ -90,32 +89,18 @@ def other_defaults() -> str:
     )
 
 
-def tables() -> dict[str, str]:
-    return {
-        "brokers": broker_settings(),
-        "defaults": other_defaults(),
-        "groups": own_settings(GROUP_SETTINGS, "groups"),
-        "no effect groups": by_reason(GROUP_SETTINGS, "no_effect", "why"),
-        "no effect brokers": by_reason(BROKER_SETTINGS, "no_effect", "why"),
-        "no effect topics": by_reason(TOPIC_SETTINGS, "no_effect", "why"),
-        "refused": by_reason(BROKER_SETTINGS, "refused", "in its place, or why not"),
-        "topics": own_settings(TOPIC_SETTINGS, "topics"),
-    }
-
-
 def test_the_tables_in_settings_md_agree_with_the_code() -> None:
-    made = tables()
-    before = PAGE.read_text()
-    names = re.findall(r"<!-- table: (.*?) -->", before)
-    assert sorted(names) == sorted(made)
-    after = re.sub(
-        r"(<!-- table: (.*?) -->\n\n)(?:\|.*\n)*\n?",
-        lambda match: f"{match[1]}{made[match[2]]}\n",
-        before,
+    assert_tables_are_current(
+        PAGE,
+        by_reason(BROKER_SETTINGS, "refused", "what to do instead, or why"),
+        other_defaults(),
+        own_settings(TOPIC_SETTINGS, "topics"),
+        by_reason(TOPIC_SETTINGS, "no_effect", "why"),
+        own_settings(GROUP_SETTINGS, "groups"),
+        by_reason(GROUP_SETTINGS, "no_effect", "why"),
+        broker_settings(),
+        by_reason(BROKER_SETTINGS, "no_effect", "why"),
     )
-    if os.environ.get("KCLUSTER_REWRITE"):
-        PAGE.write_text(after)
-    assert after == before
 
 
 def test_every_setting_of_kafka_is_known() -> None:

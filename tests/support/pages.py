@@ -11,6 +11,10 @@ README = ROOT / "README.md"
 DOCS = ROOT / "docs"
 PAGES = [README, *sorted(DOCS.rglob("*.md"))]
 
+GENERATED = "<!-- generated -->"
+"""The first line of a generated page. Further down in a page, it begins a generated part."""
+END_OF_GENERATED = "<!-- end of generated -->"
+
 
 class Block(NamedTuple):
     """A fenced block of a page."""

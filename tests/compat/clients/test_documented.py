@@ -9,7 +9,7 @@ from tests.compat.clients import differences
 from tests.compat.clients.expectations import EXPECTED
 from tests.compat.clients.releases import RELEASES
 
-PAGE = Path(__file__).parents[3] / "docs" / "guides/connecting.md"
+PAGE = Path(__file__).parents[3] / "docs" / "reference/clients.md"
 
 
 def test_the_table_of_tested_clients_is_what_the_suite_runs() -> None:

@@ -1,4 +1,4 @@
-"""What client libraries make of failing requests is what `docs/guides/fault-injection.md` says.
+"""What client libraries make of failing requests is what `docs/reference/scenarios.md` says.
 
 Each row of its tables begins with the options of a fault. The cells of the clients say what an
 application gets: an error, whose name is the first text in backticks, or none, or how often its
@@ -50,7 +50,7 @@ class Row(NamedTuple):
 
 
 def rows_for(release: Release) -> Iterator[Row]:
-    page = (DOCS / "guides/fault-injection.md").read_text("utf-8")
+    page = (DOCS / "reference/scenarios.md").read_text("utf-8")
     for begins, command in ACTIONS.items():
         table = re.search(rf"^\| {begins} .*\n(?:\|.*\n)+", page, re.M)
         assert table is not None

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.compat.clients import examples, install
-from tests.support.pages import blocks
+from tests.support.pages import DOCS, blocks
 
 pytestmark = [
     pytest.mark.clients,
@@ -104,6 +104,6 @@ def test_the_guide_leads_from_an_empty_folder_to_a_passing_test(tmp_path: Path) 
 
 def test_actionlint_accepts_the_job_of_the_guide(tmp_path: Path) -> None:
     install.need("actionlint")
-    (job,) = [block.text for block in blocks(examples.GUIDE) if "runs-on:" in block.text]
+    (job,) = [block.text for block in blocks(DOCS / "guides/ci.md") if "runs-on:" in block.text]
     (tmp_path / "test.yml").write_text(job)
     examples.check_passes(["actionlint", "test.yml"], tmp_path)

@@ -1,4 +1,4 @@
-"""The fixtures of docs/guides/pytest.md that copy masked records from production."""
+"""The fixtures of docs/guides/masking.md that copy masked records from production."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_each_test_finds_the_masked_records(production, turn):
 
 @pytest.mark.usefixtures("live_home")
 def test_production_is_read_once_and_each_test_finds_its_last_records(tmp_path: Path) -> None:
-    shown = blocks(DOCS / "guides/pytest.md")
+    shown = blocks(DOCS / "guides/masking.md")
     [rules] = [each.text for each in shown if each.text.startswith("# mask.toml")]
     [example] = [each.text for each in shown if "PRODUCTION" in each.text]
     (tmp_path / "mask.toml").write_text(rules)

@@ -1,0 +1,136 @@
+"""Makes docs/reference/events.md from the declarations of events and traces."""
+
+from __future__ import annotations
+
+import ast
+import inspect
+from collections.abc import Iterator
+from typing import get_args
+
+from kcluster.basics.model import SUPERVISOR
+from kcluster.core import traces
+from kcluster.processes.datadir.journal import FILE_BYTES, LASTING_FILE_BYTES
+from kcluster.processes.supervisor.event_texts import describe
+from kcluster.wire.bus.events import LASTING_TYPES, TYPES, ClusterEvent
+from tests.support.reference import source
+from tests.support.reference.markdown import fenced, inline, page, table
+
+OF_SUPERVISOR = {
+    "chaos": {
+        "Signalled": "A command sent a signal to a process, as `kill-broker` does.",
+        "Asked": "A command asked a process to stop.",
+        "Paused": "A process was suspended with SIGSTOP.",
+        "Resumed": "A suspended process got SIGCONT.",
+        "PowerLost": "A power loss was imitated for a process.",
+        "FaultSet": "A fault began.",
+        "FaultHealed": "A fault was healed.",
+        "FaultEnded": "A fault ended in another way, for example with the cluster.",
+    },
+    "process": {
+        "Started": "A broker or the coordinator was started.",
+        "Ready": "A broker or the coordinator is ready.",
+        "Died": "A broker or the coordinator ended.",
+        "Removed": "A broker was removed from the cluster.",
+        "Restored": "A snapshot was restored.",
+        "RegistryStarted": "The schema registry was started.",
+        "RegistryReady": "The schema registry is ready.",
+        "RegistryDied": "The schema registry ended.",
+    },
+}
+"""The events that the supervisor records itself, by type. No class declares them."""
+
+
+def text() -> str:
+    lasting = ", ".join(f"`{name}`" for name in TYPES if name in LASTING_TYPES)
+    parts = [
+        "A cluster records what happens in it as events: leader elections, ISR changes, rebalances,"
+        " faults and more. [`kcluster events`](commands.md#kcluster-events) prints them, and"
+        " [`Cluster.events`](python-api.md#clusterevents) returns them.",
+        fenced("sh", "kcluster events --follow --type election,isr\nkcluster events -o jsonl"),
+        f"A cluster keeps its newest {_kept(FILE_BYTES)} of events. It also keeps the newest"
+        f" {_kept(LASTING_FILE_BYTES)} of the types {lasting}, because one crash with thousands of"
+        " partitions can replace all other events. `kcluster events` and `kcluster why` say when"
+        " older events are gone. Of frequent events of the types `reader`, `access` and"
+        " `transaction`, only some are recorded.",
+        "## Types of events",
+        table(("type", "reports"), [(f"[{name}](#{name})", TYPES[name]) for name in TYPES]),
+        "## Fields of an event in JSON",
+        "With `-o jsonl`, each event is one line. `topic`, `partition`, `broker` and `fields` are"
+        " left out where they do not apply. The further field `schema` says which number stands for"
+        " the coordinator (Kafka's controller): 0 with schema 1, and -2 with schema 2, which"
+        f" clusters use whose broker ids begin at 0. In `process`, {SUPERVISOR} is the supervisor.",
+        table(("field", "type", "meaning"), list(_json_fields())),
+        "## Kinds of events",
+        "Each kind is a value of `event`. The names in parentheses are the keys of `fields`; they"
+        " are not listed for the types `chaos` and `process`.",
+    ]
+    kinds = _traces_by_type()
+    for name in TYPES:
+        items = [f"- `{kind}`: {doc}" for kind, doc in OF_SUPERVISOR.get(name, {}).items()]
+        items += map(_trace, kinds.get(name, ()))
+        parts += [f"### {name}", "\n".join(items)]
+    parts += ["## Values of fields", "Some fields have one of a fixed set of texts."]
+    for cls in (traces.Cause, traces.MemberChange, traces.Returned, traces.WarningKind):
+        rows = [
+            (f"`{getattr(cls, name)}`", inline(member.doc) or _in_words(name))
+            for name, member in source.members(cls).items()
+            if name.isupper()
+        ]
+        parts += [f"### {cls.__name__}", table(("value", "meaning"), rows)]
+    return page("Events", *parts)
+
+
+def _in_words(constant: str) -> str:
+    return f"{constant.replace('_', ' ').capitalize()}."
+
+
+def _kept(file_bytes: int) -> str:
+    """A journal has a full file, and one that is being written."""
+    return f"{file_bytes >> 20} to {2 * file_bytes >> 20} MiB"
+
+
+def _json_fields() -> Iterator[tuple[str, ...]]:
+    words = {
+        "COORDINATOR": "the coordinator",
+        "SUPERVISOR": "the supervisor",
+        "NO_BROKER": "none",
+        "TYPES": "the types above",
+    }
+    undocumented = {
+        "incarnation": "Tells the starts of a process apart.",
+        "topic": "The topic that it is about.",
+        "partition": "The partition of that topic.",
+    }
+    members = source.members(ClusterEvent)
+    for name in ClusterEvent.__struct_fields__:
+        doc = members[name].doc or undocumented[name]
+        for constant, word in words.items():
+            doc = doc.replace(constant, word)
+        yield f"`{name}`", f"`{members[name].annotation.partition('[')[0]}`", inline(doc)
+
+
+def _traces_by_type() -> dict[str, list[type]]:
+    """Each case of `describe` names a trace, and returns the type of its events."""
+    found: dict[str, list[type]] = {}
+    for case in ast.walk(ast.parse(inspect.getsource(describe))):
+        if isinstance(case, ast.match_case):
+            (name,) = {
+                node.value.elts[0].value
+                for node in ast.walk(case)
+                if isinstance(node, ast.Return) and isinstance(node.value, ast.Tuple)
+            }
+            found.setdefault(name, []).append(getattr(traces, case.pattern.cls.attr))
+    assert {cls for each in found.values() for cls in each} == set(get_args(traces.AnyTrace))
+    return found
+
+
+def _trace(cls: type) -> str:
+    members = source.members(cls)
+    names = [name for name in cls.__struct_fields__ if name not in ("topic", "partition")]
+    line = f"- `{cls.__name__}`"
+    if names:
+        line += f" ({', '.join(f'`{name}`' for name in names)})"
+    if doc := ast.get_docstring(source.declaration(cls)):
+        line += f": {inline(doc)}"
+    details = [f"  - `{name}`: {inline(members[name].doc)}" for name in names if members[name].doc]
+    return "\n".join([line, *details])

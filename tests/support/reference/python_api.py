@@ -1,0 +1,259 @@
+"""Makes docs/reference/python-api.md from signatures and docstrings."""
+
+from __future__ import annotations
+
+import ast
+import enum
+import inspect
+from collections.abc import Iterator
+from typing import Any
+
+import kcluster
+from kcluster import client, cluster, errors, pytest_plugin
+from kcluster.cluster import asynchronous, faults
+from kcluster.supervisor_client.client_settings import ClientSettings
+from tests.support.reference import source
+from tests.support.reference.markdown import fenced, inline, page, prose, table
+from tests.support.reference.source import Member
+
+INTRODUCTION = """\
+This page has the signatures and docstrings of the public names. The guides to \
+[pytest](../guides/pytest.md) and to [the Python client](../guides/python-client.md) show them in \
+use."""
+
+CLUSTER = (cluster.Cluster, cluster.Topic, faults.Faults, faults.BegunFault, ClientSettings)
+CLIENTS = (client.Producer, client.Consumer, client.ShareConsumer, client.Admin)
+"""The classes whose methods get headings."""
+
+ASYNC = (asynchronous.AsyncFaults, asynchronous.AsyncBegunFault)
+"""Classes for asyncio that are not exported, but that `AsyncCluster` returns."""
+
+INTERNAL = {
+    "forked",
+    "own_producer",
+    "own_admin",
+    "destination",
+    "sessions_left_s",
+    "timed_out",
+    "begun",
+}
+"""Members that have no underscore only because other modules of kcluster use them."""
+
+
+def text() -> str:
+    shown = {*CLUSTER, *CLIENTS}
+    exported = {
+        module: {name: getattr(module, name) for name in sorted(module.__all__)}
+        for module in (cluster, client)
+    }
+    everything = [each for names in exported.values() for each in names.values()]
+    parts = [INTRODUCTION, "## pytest fixtures", *_fixtures()]
+
+    parts += ["## Clusters", _imports("kcluster", kcluster.__all__)]
+    for cls in CLUSTER:
+        parts += _class(cls)
+    for name in kcluster.__all__:
+        if inspect.isfunction(function := getattr(kcluster, name)):
+            member = _of_module(function.__module__)[name]
+            parts += [f"### {name}", *_function(name, member)]
+        else:
+            assert getattr(kcluster, name) in everything, name
+
+    parts += ["## Clients", _imports("kcluster.client", [cls.__name__ for cls in CLIENTS])]
+    for cls in CLIENTS:
+        parts += _class(cls)
+
+    parts.append("## asyncio")
+    counterparts = exported[client] | {cls.__name__: cls for cls in CLUSTER}
+    for cls in (*everything, *ASYNC):
+        if _is_class(cls) and cls.__name__.startswith("Async"):
+            shown.add(cls)
+            parts += _async_class(cls, counterparts[cls.__name__.removeprefix("Async")])
+
+    failures = [each for each in everything if _is_class(each) and issubclass(each, Exception)]
+    parts += ["## Errors", *_errors(failures)]
+
+    for module, names in exported.items():
+        parts.append(f"## Further names in {module.__name__}")
+        for name, each in names.items():
+            if each not in (*shown, *failures):
+                parts += _further(module, name, each)
+    return page("Python API", *parts)
+
+
+def _is_class(value: Any) -> bool:
+    return isinstance(value, type) and value.__module__.startswith("kcluster.")
+
+
+def _imports(module: str, names: Any) -> str:
+    return fenced("python", f"from {module} import {', '.join(names)}")
+
+
+def _of_module(module: str) -> dict[str, Member]:
+    return {each.name: each for each in source.declared_in(source.body_of_module(module), module)}
+
+
+def _doc(cls: type) -> str:
+    """Only what the source has: `__doc__` may have been made by Python."""
+    return ast.get_docstring(source.declaration(cls)) or ""
+
+
+def _public(cls: type) -> dict[str, Member]:
+    return {
+        name: member
+        for name, member in source.members(cls).items()
+        if not name.startswith("_") and name not in INTERNAL and not _is_alias(cls, member)
+    }
+
+
+def _is_alias(cls: type, member: Member) -> bool:
+    """Whether it is the former name of a method or a property."""
+    value = getattr(cls, member.name, None)
+    function = value.fget if isinstance(value, property) else value
+    return inspect.isfunction(function) and function.__name__ != member.name
+
+
+def _fixtures() -> Iterator[str]:
+    rows = []
+    for name, member in _of_module(pytest_plugin.__name__).items():
+        if member.is_decorated("fixture") and not name.startswith("_"):
+            kind = member.annotation
+            kind = kind[len("Iterator[") : -1] if kind.startswith("Iterator[") else kind
+            rows.append((f"`{name}`", f"`{kind}`", inline(member.doc)))
+    yield table(("fixture", "type", "what it is"), rows)
+
+    class Parser:
+        """Takes the place of pytest's parser and its group of options."""
+
+        def getgroup(self, _: str) -> Parser:
+            return self
+
+        def addoption(self, name: str, metavar: str, help: str) -> None:
+            options.append(f"- `{name} {metavar}`: {inline(help)}")
+
+        def addini(self, name: str, help: str, default: Any = None, **_: Any) -> None:
+            ending = "" if default is None else f" Default: `{default}`."
+            settings.append(f"- `{name}`: {inline(help)}{ending}")
+
+    options: list[str] = []
+    settings: list[str] = []
+    pytest_plugin.pytest_addoption(Parser())
+    yield from ("### Options of pytest", "\n".join(options))
+    yield from ("### Settings in pytest's config file", "\n".join(settings))
+
+
+def _function(name: str, member: Member) -> list[str]:
+    return [fenced("python", source.signature(name, member)), prose(member.doc)]
+
+
+def _class(cls: type) -> Iterator[str]:
+    name = cls.__name__
+    yield from (f"### {name}", prose(_doc(cls)))
+    if cls in (cluster.Cluster, *CLIENTS):  # users get the others from these
+        yield from _function(name, source.members(cls)["__init__"])
+    public = _public(cls).values()
+    if attributes := [_attribute(each) for each in public if not each.is_method]:
+        yield from ("It has these attributes:", "\n".join(attributes))
+    for member in public:
+        if member.is_method:
+            yield f"#### {name}.{member.name}"
+            prefix = f"{name}." * member.is_decorated("classmethod", "staticmethod")
+            yield from _function(prefix + member.name, member)
+
+
+def _attribute(member: Member) -> str:
+    declared = member.name + (f": {member.annotation}" if member.annotation else "")
+    match member.node:
+        case ast.AnnAssign(target=ast.Name(), value=ast.expr() as value):
+            if not isinstance(value, ast.Call):
+                declared += f" = {source.value_text(value, member.module)}"
+    return _item(declared, member.doc)
+
+
+def _item(code: str, doc: str) -> str:
+    return f"- `{code}`: {inline(doc)}" if doc else f"- `{code}`"
+
+
+def _method_item(member: Member) -> str:
+    line = " ".join(source.signature(member.name, member).split())
+    return _item(line.replace("( ", "(").replace(", )", ")"), member.doc)
+
+
+def _async_class(cls: type, blocking: type) -> Iterator[str]:
+    """Only what differs from the class for threads."""
+    own, other = _public(cls), _public(blocking)
+
+    def is_awaited(name: str) -> bool:
+        function = getattr(cls, name, None)
+        return any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function))))
+
+    def names(found: list[str]) -> str:
+        return ", ".join(f"`{name}`" for name in found)
+
+    shared = [name for name in other if name in own]
+    differences = {
+        "These methods are not awaited": [
+            name for name in shared if other[name].is_method and not is_awaited(name)
+        ],
+        "These attributes are coroutine methods here": [
+            name for name in shared if not other[name].is_method and is_awaited(name)
+        ],
+        "It lacks": [name for name in other if name not in own],
+    }
+    sentences = [f"{text}: {names(found)}." for text, found in differences.items() if found]
+    if any(map(is_awaited, shared)):
+        link = f"[{blocking.__name__}](#{blocking.__name__.lower()})"
+        sentences.insert(0, f"It has the methods of {link} as coroutines.")
+    yield from (f"### {cls.__name__}", prose(_doc(cls)), " ".join(sentences))
+    yield "\n".join(
+        _method_item(member) if member.is_method else _attribute(member)
+        for name, member in own.items()
+        if name not in other
+    )
+
+
+def _errors(exported: list[type]) -> Iterator[str]:
+    yield (
+        "`kcluster.errors` has these exceptions, except `ClusterTimeout`, which is in"
+        " `kcluster.cluster`. `kcluster.client` also exports those that its methods raise."
+    )
+    classes = {
+        base for cls in exported for base in cls.__mro__ if issubclass(base, errors.KclusterError)
+    }
+
+    def below(cls: type) -> Iterator[tuple[str, ...]]:
+        bases = ", ".join(f"`{base.__name__}`" for base in cls.__bases__)
+        yield f"`{cls.__name__}`", bases, inline(_doc(cls))
+        for each in sorted(classes & {*cls.__subclasses__()}, key=lambda each: each.__name__):
+            yield from below(each)
+
+    yield table(("exception", "base", "meaning"), list(below(errors.KclusterError)))
+
+
+def _further(module: Any, name: str, value: Any) -> Iterator[str]:
+    """A result, an argument or a constant, in short."""
+    is_taken = name in (cls.__name__ for cls in CLUSTER)
+    yield f"### {f'{module.__name__}.' * is_taken}{name}"
+    if not _is_class(value):
+        home = module._MODULES[name]
+        alias = _of_module(home)[name]
+        yield from (f"`{name} = {ast.unparse(alias.node.value)}`", prose(alias.doc))
+        return
+    if (own := value.__name__) != name:
+        if getattr(module, own, None) is value:
+            yield f"This is another name of [{own}](#{own.lower()})."
+            return
+        yield f"Signatures also call this class `{own}`."
+    if issubclass(value, enum.Enum):
+        public = _public(value)
+        yield prose(_doc(value))
+        if any(public[each].doc for each in value.__members__):
+            yield "\n".join(_item(each, public[each].doc) for each in value.__members__)
+        else:
+            yield f"Members: {', '.join(f'`{each}`' for each in value.__members__)}."
+    else:
+        yield prose(_doc(value))
+        yield "\n".join(
+            _method_item(each) if each.is_method else _attribute(each)
+            for each in _public(value).values()
+        )
