@@ -10,12 +10,14 @@ RUN_READY :=
 TEST_READY :=
 FUZZ_READY :=
 BROWSER_READY :=
+DOCS_READY :=
 else
 PY := $(VENV)/bin/python
 RUN_READY := setup
 TEST_READY := setup-test
 FUZZ_READY := setup-fuzz
 BROWSER_READY := setup-browser
+DOCS_READY := setup-docs
 endif
 BIN = $(dir $(PY))
 
@@ -26,7 +28,7 @@ unexport PYTHONDONTWRITEBYTECODE
 FUZZ_SECONDS ?= 60
 MODEL_EXAMPLES ?= 1000
 
-.PHONY: up setup setup-test setup-fuzz setup-browser test check fix test-pure test-live test-portable test-macos-rules test-long test-java test-kafkas test-node test-browser test-clients test-environments bench bench-kafka soak sim fuzz mutants screenshots lock
+.PHONY: up setup setup-test setup-fuzz setup-browser setup-docs test check fix test-pure test-live test-portable test-macos-rules test-long test-java test-kafkas test-node test-browser test-clients test-environments bench bench-kafka soak sim fuzz mutants screenshots docs lock
 
 up: $(RUN_READY)
 	@$(PY) -m kcluster.cli.main up
@@ -42,6 +44,9 @@ setup-fuzz:
 
 setup-browser:
 	@.ci/setup $(VENV) browser
+
+setup-docs:
+	@.ci/setup $(VENV) docs
 
 # The parts run at once, because live tests wait more than they work. Only the imitation of macOS
 # runs alone: it reserves ports in another way, and could take one from a cluster that starts.
@@ -149,6 +154,11 @@ mutants: $(TEST_READY)
 # Of the screen, of a real cluster: examples/screenshots/*.svg.
 screenshots: $(RUN_READY)
 	$(PY) examples/screenshots/make.py
+
+# The manual as a site with search, in build/site. A broken link or anchor fails the build.
+docs: $(DOCS_READY)
+	NO_MKDOCS_2_WARNING=1 $(PY) -m mkdocs build --config-file docs/site/mkdocs.yml
+	@echo "to read it at http://localhost:8000: $(PY) -m http.server -b localhost -d build/site"
 
 # Writes requirements.lock from pyproject.toml.
 lock:

@@ -1,6 +1,6 @@
 # Starts clusters and runs the tests on Linux and on macOS, with the oldest and the newest Python.
 # Tests that need network namespaces, Docker or other features of Linux are skipped on macOS, and the
-# log says why.
+# log says why. Style, types and the site of the manual are checked once, on Linux.
 name: test
 
 on: [push, pull_request]
@@ -9,6 +9,17 @@ permissions:
   contents: read
 
 jobs:
+  check:
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - run: make check PYTHON=python
+      - run: make docs PYTHON=python
+
   test:
     strategy:
       fail-fast: false
