@@ -99,6 +99,13 @@ class SharedRequests(AdminCore):
             self.exchange.refresh(self.now_ms)
             yield future
 
+    def ensure_same_topic(self, topic: str) -> Operation[None]:
+        """Raise Stopped if the topic was deleted. ListOffsets has no topic ids, so its response
+        may be about a new topic of the same name."""
+        yield from self.refresh([topic])
+        if stopped := self._deletion(topic):
+            raise stopped
+
     def partitions(self, topic: str) -> int:
         """The number of partitions; 0 if the topic does not exist, or is hidden from this user."""
         view = self.exchange.topics[topic]
@@ -162,19 +169,23 @@ class SharedRequests(AdminCore):
             future.end()
 
     def _obstacle(self, entry: _Entry) -> Stopped | None:
-        topic = entry.tp.topic
-        view = self.exchange.topics[topic]
-        if view.error in DENIALS:
-            return self._refusal(entry.api, view.error)
-        if view.error and self.exchange.is_missing(view, self.now_ms):
-            return Stopped(f"the topic was deleted in {self.name}")
-        if not view.error and self._ids.setdefault(topic, TopicId(view.topic_id)) != view.topic_id:
-            return Stopped(f"the topic was deleted in {self.name}, and created again")
+        if (error := self.exchange.topics[entry.tp.topic].error) in DENIALS:
+            return self._refusal(entry.api, error)
+        if stopped := self._deletion(entry.tp.topic):
+            return stopped
         since_ms = entry.asked_ms
         if entry.due_ms and self._failing_since_ms is not None:
             since_ms = min(since_ms, self._failing_since_ms)
         if self.gives_up and self.now_ms - since_ms > GIVE_UP_MS:
             return self._given_up(entry.why)
+        return None
+
+    def _deletion(self, topic: str) -> Stopped | None:
+        view = self.exchange.topics[topic]
+        if view.error and self.exchange.is_missing(view, self.now_ms):
+            return Stopped(f"the topic was deleted in {self.name}")
+        if not view.error and self._ids.setdefault(topic, TopicId(view.topic_id)) != view.topic_id:
+            return Stopped(f"the topic was deleted in {self.name}, and created again")
         return None
 
     def _given_up(self, why: str) -> Stopped:

@@ -155,7 +155,7 @@ class PartitionCopy:
         if saved is not None and saved.origin == origin:
             if saved.target > self._target_end:
                 yield from self._is_target_empty()  # A second copy may have written since.
-            self._ensure_not_lost(saved)
+            yield from self._ensure_not_lost(saved)
             self.pairs = saved
         elif is_empty:
             return
@@ -176,8 +176,9 @@ class PartitionCopy:
                 f"give the same options as then, or {DELETE_IT}",
             )
 
-    def _ensure_not_lost(self, pairs: Pairs) -> None:
+    def _ensure_not_lost(self, pairs: Pairs) -> Operation[None]:
         if self._target_end < pairs.target:
+            yield from self.target.ensure_same_topic(self.tp.topic)
             raise Stopped(
                 f"the target has lost copied records: it ends at offset {self._target_end}, and"
                 f" has acknowledged {pairs.target}",
@@ -225,7 +226,7 @@ class PartitionCopy:
         assert self.pairs is not None
         known = self.pairs
         self._target_end = (yield self.target.ask(LIST, self.tp, LATEST)).offset
-        self._ensure_not_lost(known)
+        yield from self._ensure_not_lost(known)
         if self._in_doubt is not None and self._in_doubt[0] == self._target_end:
             self._count(*self._in_doubt[1:])
         elif self._target_end - known.target > SAVE_RECORDS:
@@ -240,6 +241,7 @@ class PartitionCopy:
         if pairs.source > self.end:
             end = (yield self.source.ask(LIST_COMMITTED, self.tp, LATEST)).offset
             if end < pairs.source:
+                yield from self.source.ensure_same_topic(self.tp.topic)
                 lost = f"it ends at offset {end}, and was copied up to {pairs.source}"
                 raise Stopped(f"the source has lost records: {lost}", DELETE_IT)
         self.is_certain = True

@@ -44,6 +44,7 @@ class Log:
         self.aborted: dict[int, int] = {}
         """The offset of the marker, by the first offset of the transaction."""
         self.open_at: int | None = None
+        self.is_created_again = False
         self.saved = ""
         self.bytes_max = 1 << 20
         self.sequences: dict[int, list[tuple[int, int, int]]] = {}
@@ -165,6 +166,11 @@ class _Cluster:
 
     def identity(self, _topic: str) -> bytes:
         return b"%d" % id(self._logs[0])
+
+    def ensure_same_topic(self, _topic: str) -> Operation[None]:
+        if self._logs[0].is_created_again:
+            raise Stopped(f"the topic was deleted in {self.name}, and created again")
+        yield from ()
 
 
 class Process:

@@ -242,6 +242,15 @@ def test_a_side_that_has_lost_copied_records_stops_the_copy() -> None:
     assert "the target has lost copied records" in Process([source], [target]).run()[0]
 
 
+def test_a_topic_that_was_created_again_is_not_said_to_have_lost_records() -> None:
+    source, target = plain(2), Log()
+    Process([source], [target]).run()
+    source.end, source.is_created_again = 10, True
+    assert "deleted in the source" in Process([source], [target]).run()[0]
+    target.end, target.is_created_again = 10, True
+    assert "deleted in the target" in Process([source], [target]).run()[0]
+
+
 def test_the_saved_pairs_stay_small() -> None:
     pairs = Pairs(Origin("a" * 16, "b" * 16, "c" * 16), [1 << 62], [1 << 62], 1 << 41, 1 << 62)
     for _ in range(500):
