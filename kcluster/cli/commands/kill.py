@@ -197,7 +197,7 @@ def _silent_session_ms(cluster: str, silent: bool) -> int:
 def _compare_with_kafka(plan: KillPlan, session_ms: int) -> None:
     """Say so when the failover is faster than that of Apache Kafka."""
     if not session_ms and plan.until != "none":
-        output.note("Apache Kafka needs about 10 s to notice a kill; to wait as it does: --silent")
+        output.note("Apache Kafka needs about 10 s to notice a kill; see --silent, --like-kafka")
     elif plan.is_silent and session_ms < KAFKA_SESSION_MS:
         output.note(
             f"the session is {time_text(session_ms)} (broker.session.timeout.ms of this cluster);"
