@@ -67,6 +67,6 @@ def test_the_examples_run_as_they_are_written(page: Path, tmp_path: Path) -> Non
         assert done.returncode == 0, f"{done.stdout}\n{done.stderr}"
     finally:
         subprocess.run(
-            [programs / "kcluster", "down", "--all", "--force"], env=environment, capture_output=True,
-            check=False,
+            [programs / "kcluster", "down", "--all", "--force"], env=environment,
+            capture_output=True, check=False,
         )  # fmt: skip

@@ -21,6 +21,7 @@ from kcluster.tools.chaos.reports.report import Report
 from kcluster.wire.records.batches import Record, batches, build_batch, read_records
 from tests.support import commands
 from tests.support.live import killing, planted
+from tests.support.live.client_ways import wait_until
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.load_faults import (
     await_acknowledgements,
@@ -360,6 +361,8 @@ def test_a_load_whose_whole_cluster_dies_is_judged_by_what_it_left(
 ) -> None:
     made = load(cluster, topic, settle_s=0.5)
     cluster.kill(0, 1, 2, 3)
+    sent = made.meter.sent
+    wait_until(lambda: made.meter.sent > sent + 100, "records that no broker can acknowledge")
     made.finish()
     report = made.judge()
     assert (report.verdict, exit_code(report)) == ("incomplete", 10), report
