@@ -22,7 +22,7 @@ There are three kinds of errors. A bug raises AssertionError. When a server refu
 reply has an `ErrorCode`. Mistakes of users and failures of the system raise one of these
 exceptions.
 
-Source of the error codes: `org.apache.kafka.common.protocol.Errors`, Apache Kafka 4.3.
+Source of the error codes: `org.apache.kafka.common.protocol.Errors`, Apache Kafka 4.4.
 """
 
 from __future__ import annotations
@@ -367,6 +367,9 @@ class ErrorCode(enum.IntEnum):
     STREAMS_INVALID_TOPOLOGY_EPOCH = 131
     STREAMS_TOPOLOGY_FENCED = 132
     SHARE_SESSION_LIMIT_REACHED = 133
+    GROUP_DELETION_FAILED = 134
+    STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED = 135
+    CONTROLLER_ID_NOT_REGISTERED = 136
 
 
 DENIALS = frozenset(

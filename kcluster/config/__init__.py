@@ -1,6 +1,6 @@
 """This package defines the settings of topics, brokers and groups, with their bounds and effects.
 
-Names, types, defaults and rules are those of Apache Kafka 4.3.
+Names, types, defaults and rules are those of Apache Kafka 4.4.
 
     values      the types of settings, and how a value is parsed
     definition  the description of one setting
@@ -12,7 +12,7 @@ Names, types, defaults and rules are those of Apache Kafka 4.3.
     start       which settings `kcluster up -X` and configuration files may have
     releases    the releases of Apache Kafka that `--like-kafka` accepts
     like_kafka  the settings and defaults that each of them has
-    other_releases  the broker settings of Kafka 3.0 to 4.4 that 4.3 does not have
+    other_releases  the broker settings of Kafka 3.0 to 4.3 that 4.4 does not have
     users       the settings that name users; `principal_rules` and `java_patterns` read one of them
 
 Only `values` is imported at once. The other modules are imported when one of their names is used,

@@ -1,4 +1,4 @@
-"""The settings of brokers: all those of Apache Kafka 4.3, and a few of kcluster.
+"""The settings of brokers: all those of Apache Kafka 4.4, and a few of kcluster.
 
 Defaults are Kafka's, unless `doc` names another one as Kafka's. The settings that have no effect in
 kcluster are in `unhonoured.py`.
@@ -250,6 +250,39 @@ BROKER_SETTINGS: Final = table(
     Definition("group.share.max.share.sessions", _I, "2000", low=1,
          doc="The largest number of share sessions of a broker. Each member of a share group has "
          "one with each broker that it fetches from."),
+    Definition("errors.deadletterqueue.auto.create.topics.enable", _B, "false", is_dynamic=True,
+         doc="Whether the dead-letter topic of a share group is created if it is missing."),
+    Definition("errors.deadletterqueue.topic.name.prefix", _S, "dlq.", is_dynamic=True,
+         doc="The name of each dead-letter topic must begin with this text."),
+    Definition("group.streams.session.timeout.ms", _I, "45000", low=1,
+         doc="A member of a streams group that has sent no heartbeat for this time is removed."),
+    Definition("group.streams.min.session.timeout.ms", _I, "6000", low=1,
+         doc="The lowest value of streams.session.timeout.ms for a group (Kafka: 45000)."),
+    Definition("group.streams.max.session.timeout.ms", _I, "60000", low=1,
+         doc="The highest value of streams.session.timeout.ms for a group."),
+    Definition("group.streams.heartbeat.interval.ms", _I, "5000", low=1,
+         doc="How often members of streams groups send a heartbeat."),
+    Definition("group.streams.min.heartbeat.interval.ms", _I, "500", low=1,
+         doc="The lowest value of streams.heartbeat.interval.ms for a group (Kafka: 5000)."),
+    Definition("group.streams.max.heartbeat.interval.ms", _I, "15000", low=1,
+         doc="The highest value of streams.heartbeat.interval.ms for a group."),
+    Definition("group.streams.initial.rebalance.delay.ms", _I, "0", low=0,
+         doc="How long a new streams group waits for more members before it assigns tasks "
+         "(Kafka: 3000)."),
+    Definition("group.streams.max.size", _I, str(INT_MAX), low=1,
+         doc="The largest number of members of a streams group."),
+    Definition("group.streams.num.standby.replicas", _I, "0", low=0,
+         doc="The number of standby tasks for each stateful task of a streams group."),
+    Definition("group.streams.max.standby.replicas", _I, "2", low=0,
+         doc="The highest value of streams.num.standby.replicas for a group."),
+    Definition("group.streams.rack.aware.assignment.tags", _LIST, "",
+         doc="The client tags that members of streams groups are asked to have."),
+    Definition("group.streams.acceptable.recovery.lag", _L, "10000", low=0, is_listed=False,
+         doc="The lag, in offsets, up to which members count a task as caught up."),
+    Definition("group.streams.task.offset.interval.ms", _I, "60000", low=1, is_listed=False,
+         doc="How often members of streams groups report the offsets of their tasks."),
+    Definition("group.streams.min.task.offset.interval.ms", _I, "15000", low=1, is_listed=False,
+         doc="The lowest value of streams.task.offset.interval.ms for a group."),
     Definition("share.coordinator.state.topic.min.isr", Kind.SHORT, "2", low=1,
          doc="The min.insync.replicas of __share_group_state."),
     Definition("share.coordinator.state.topic.num.partitions", _I, "12", low=1,

@@ -1,4 +1,4 @@
-"""The settings of groups (KIP-848, KIP-932, KIP-1240) and client metrics (KIP-714) of Kafka 4.3.
+"""The settings of groups (KIP-848, KIP-932, KIP-1071) and client metrics (KIP-714) of Kafka 4.4.
 
 If a group does not have a setting, the broker setting with the prefix `group.` applies. A group's
 value must be within the broker's `min` and `max` settings.
@@ -12,13 +12,17 @@ from typing import Final
 
 from kcluster.config.brokers import BROKER_SETTINGS
 from kcluster.config.definition import Definition, table
-from kcluster.config.values import LONG_MAX, Kind
+from kcluster.config.unhonoured import ONLY_STICKY
+from kcluster.config.values import LONG_MAX, Kind, items
 from kcluster.errors import ApiError, ErrorCode
 
 _B, _S, _I = Kind.BOOLEAN, Kind.STRING, Kind.INT
 
+_KINDS: Final = ("consumer", "share", "streams")
+
 AT_ONCE: Final = "A kcluster group coordinator assigns at once."
-NO_STREAMS: Final = "kcluster has no streams groups (KIP-1071)."
+DEAD_LETTER_TOPIC: Final = "errors.deadletterqueue.topic.name"
+RACK_TAGS: Final = "streams.rack.aware.assignment.tags"
 
 _BY_DURATION: Final = (
     r"by_duration:(?i:([-+]?)P(?=.)(?:([-+]?\d+)D)?"
@@ -36,6 +40,11 @@ GROUP_SETTINGS: Final = table(
     Definition("consumer.session.timeout.ms", _I, "45000", low=1,
          synonym="group.consumer.session.timeout.ms",
          doc="A member of the group that has sent no heartbeat for this time is removed."),
+    Definition("errors.deadletterqueue.copy.record.enable", _B, "false",
+         doc="Whether a record in the dead-letter topic has the key and value of the original."),
+    Definition(DEAD_LETTER_TOPIC, _S, "",
+         doc="The topic that gets a record for each one that the share group rejects, or has "
+         "delivered too often (KIP-1191)."),
     Definition("share.assignment.interval.ms", _I, "1000", low=0, no_effect=AT_ONCE,
          synonym="group.share.assignment.interval.ms",
          doc="The time between two assignments of a share group."),
@@ -63,16 +72,35 @@ GROUP_SETTINGS: Final = table(
     Definition("share.session.timeout.ms", _I, "45000", low=1,
          synonym="group.share.session.timeout.ms",
          doc="A member of the share group that has sent no heartbeat for this time is removed."),
-    Definition("streams.assignment.interval.ms", _I, "1000", low=0, no_effect=NO_STREAMS,
+    Definition("streams.acceptable.recovery.lag", Kind.LONG, "10000", low=0, is_listed=False,
+         synonym="group.streams.acceptable.recovery.lag",
+         doc="The lag, in offsets, up to which members count a task as caught up."),
+    Definition("streams.assignment.interval.ms", _I, "1000", low=0, no_effect=AT_ONCE,
          synonym="group.streams.assignment.interval.ms"),
-    Definition("streams.heartbeat.interval.ms", _I, "5000", low=1, no_effect=NO_STREAMS,
-         synonym="group.streams.heartbeat.interval.ms"),
-    Definition("streams.initial.rebalance.delay.ms", _I, "3000", low=0, no_effect=NO_STREAMS,
-         synonym="group.streams.initial.rebalance.delay.ms"),
-    Definition("streams.num.standby.replicas", _I, "0", low=0, no_effect=NO_STREAMS,
-         synonym="group.streams.num.standby.replicas"),
-    Definition("streams.session.timeout.ms", _I, "45000", low=1, no_effect=NO_STREAMS,
-         synonym="group.streams.session.timeout.ms"),
+    Definition("streams.assignor.name", _S, "sticky", choices=("sticky",), no_effect=ONLY_STICKY,
+         synonym="group.streams.assignors"),
+    Definition("streams.heartbeat.interval.ms", _I, "5000", low=1,
+         synonym="group.streams.heartbeat.interval.ms",
+         doc="How often the members of the streams group send a heartbeat."),
+    Definition("streams.initial.rebalance.delay.ms", _I, "0", low=0,
+         synonym="group.streams.initial.rebalance.delay.ms",
+         doc="How long the streams group waits for more members before it first assigns tasks."),
+    Definition("streams.num.standby.replicas", _I, "0", low=0,
+         synonym="group.streams.num.standby.replicas",
+         doc="The number of standby tasks for each stateful task."),
+    Definition("streams.num.warmup.replicas", _I, "2", low=0, no_effect=ONLY_STICKY,
+         synonym="group.streams.num.warmup.replicas", is_listed=False),
+    Definition(RACK_TAGS, Kind.LIST, "", synonym=f"group.{RACK_TAGS}",
+         doc="The client tags that members are asked to have. As in Kafka, the assignor ignores "
+         "them."),
+    Definition("streams.session.timeout.ms", _I, "45000", low=1,
+         synonym="group.streams.session.timeout.ms",
+         doc="A member of the streams group that has sent no heartbeat for this time is removed."),
+    Definition("streams.task.offset.interval.ms", _I, "60000", low=1, is_listed=False,
+         synonym="group.streams.task.offset.interval.ms",
+         doc="How often the members report the offsets of their tasks."),
+    *(Definition(f"{kind}.assignor.offload.enable", _B, "true", no_effect=AT_ONCE, is_listed=False,
+         synonym=f"group.{kind}.assignor.offload.enable") for kind in _KINDS),
 )  # fmt: skip
 
 CLIENT_METRICS_SETTINGS: Final = table(
@@ -96,6 +124,10 @@ def check_group_config(
     if definition is None:
         raise ApiError(ErrorCode.INVALID_CONFIG, f"Unknown group config name: {name}")
     parsed = definition.parse(value)
+    if name == DEAD_LETTER_TOPIC and parsed.startswith("__"):
+        raise ApiError(ErrorCode.INVALID_CONFIG, f"{name}: DLQ topic name must not start with '__'")
+    if name == RACK_TAGS and items(parsed) != items(value):
+        raise ApiError(ErrorCode.INVALID_CONFIG, f"{name} must not contain duplicate tag keys.")
     if name == "share.auto.offset.reset":
         try:
             reset_duration_ms(parsed)
@@ -141,17 +173,21 @@ def check_group_together(given: Mapping[str, str], of_broker: Callable[[str], in
     `of_broker` returns the value of a broker setting. Raises ApiError INVALID_CONFIG."""
     for name, value in sorted(given.items()):
         low, high = bounds(name)
-        if low and int(value) < of_broker(low):
-            if name == "share.record.lock.duration.ms":
-                # Tests want short locks, so Kafka's message is followed by the way to get them.
-                low += (
-                    f", which is {of_broker(low)}. To allow this value, start the cluster with "
-                    f"`kcluster up -X {low}={value}`."
-                )
-            raise _conflict(name, "greater than or equal to", low)
-        if high and int(value) > of_broker(high):
-            raise _conflict(name, "less than or equal to", high)
-    for kind in ("consumer", "share", "streams"):
+        is_low = low and int(value) < of_broker(low)
+        if not is_low and not (high and int(value) > of_broker(high)):
+            continue
+        if not low:
+            raise _conflict(name, f"less than or equal to {of_broker(high)}")
+        if not high:
+            raise _conflict(name, f"greater than or equal to {of_broker(low)}")
+        allowed = f"in the range {of_broker(low)} to {of_broker(high)} inclusive."
+        if is_low and name == "share.record.lock.duration.ms":
+            # Tests want short locks, so Kafka's message is followed by the way to get them.
+            allowed += (
+                f" To allow this value, start the cluster with `kcluster up -X {low}={value}`."
+            )
+        raise _conflict(name, allowed)
+    for kind in _KINDS:
         session, heartbeat = f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms"
         if session not in given and heartbeat not in given:
             continue
@@ -159,8 +195,8 @@ def check_group_together(given: Mapping[str, str], of_broker: Callable[[str], in
             int(given.get(name) or of_broker(f"group.{name}")) for name in (session, heartbeat)
         ]
         if times[0] <= times[1]:
-            raise _conflict(session, "greater than", heartbeat)
+            raise _conflict(session, f"greater than {heartbeat}")
 
 
-def _conflict(name: str, relation: str, other: str) -> ApiError:
-    return ApiError(ErrorCode.INVALID_CONFIG, f"{name} must be {relation} {other}")
+def _conflict(name: str, allowed: str) -> ApiError:
+    return ApiError(ErrorCode.INVALID_CONFIG, f"{name} must be {allowed}")

@@ -26,6 +26,9 @@ KAFKA_DEFAULTS: Final = {
     "group.consumer.min.heartbeat.interval.ms": "5000",
     "group.consumer.min.session.timeout.ms": "45000",
     "group.initial.rebalance.delay.ms": "3000",
+    "group.streams.initial.rebalance.delay.ms": "3000",
+    "group.streams.min.heartbeat.interval.ms": "5000",
+    "group.streams.min.session.timeout.ms": "45000",
     "offsets.topic.num.partitions": "50",
     "offsets.topic.segment.bytes": "104857600",
     "replica.fetch.backoff.ms": "1000",
@@ -66,8 +69,12 @@ _ADDED: Final = {
         streams.assignment.interval.ms
     """,
     (4, 4): """
-        errors.deadletterqueue.group.enable max.decompressed.message.bytes remote.copy.lag.bytes
-        remote.copy.lag.ms
+        consumer.assignor.offload.enable errors.deadletterqueue.copy.record.enable
+        errors.deadletterqueue.group.enable errors.deadletterqueue.topic.name
+        max.decompressed.message.bytes remote.copy.lag.bytes remote.copy.lag.ms
+        share.assignor.offload.enable streams.acceptable.recovery.lag streams.assignor.name
+        streams.assignor.offload.enable streams.num.warmup.replicas
+        streams.rack.aware.assignment.tags streams.task.offset.interval.ms
     """,
 }
 """The settings of topics and groups that each release has added."""

@@ -1,4 +1,4 @@
-"""What a start accepts of the broker settings of Apache Kafka 3.0 to 4.4, beyond those of 4.3.
+"""What a start accepts of the broker settings of Apache Kafka 3.0 to 4.3, beyond those of 4.4.
 
 Users copy settings from guides and from other clusters, whatever their release. The names are those
 of `KafkaConfig.configDef` in each release, including the internal ones. Brokers do not get these
@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from kcluster.config.topics import NO_DEAD_LETTERS, NO_RECORD_LIMIT, NO_TIERS
+from kcluster.config.topics import NO_TIERS
 
 _WITHOUT_EFFECT: Final = {
     "Apache Kafka 4 has no such broker setting.": """
@@ -33,26 +33,10 @@ _WITHOUT_EFFECT: Final = {
         group.share.max.groups share.fetch.max.fetch.records
     """,
     "This setting belongs to Apache Kafka's own code.": """
-        group.consumer.assignor.offload.enable group.share.assignor.offload.enable
         internal.metadata.max.fetch.size.in.bytes metadata.log.segment.min.bytes
         unstable.metadata.versions.enable
     """,
-    "kcluster has no streams groups (KIP-1071).": """
-        group.streams.acceptable.recovery.lag group.streams.assignor.offload.enable
-        group.streams.assignors group.streams.max.warmup.replicas
-        group.streams.min.task.offset.interval.ms group.streams.num.warmup.replicas
-        group.streams.rack.aware.assignment.tags group.streams.task.offset.interval.ms
-        group.streams.topology.description.plugin.class
-    """,
-    "kcluster checks the issuer and the audience of tokens as Apache Kafka 4.3 does.": """
-        sasl.oauthbearer.allow.unverified.audience sasl.oauthbearer.allow.unverified.issuer
-    """,
-    NO_DEAD_LETTERS: """
-        errors.deadletterqueue.auto.create.topics.enable errors.deadletterqueue.topic.name.prefix
-        group.share.dlq.manager.class.name
-    """,
-    NO_RECORD_LIMIT: "max.decompressed.message.bytes",
-    NO_TIERS: "log.remote.copy.lag.bytes log.remote.copy.lag.ms rlmm.config.* rsm.config.*",
+    NO_TIERS: "rlmm.config.* rsm.config.*",
 }
 """The names for each reason. A name with * is a prefix: of a plugin, of ZooKeeper, or of variables
 with which container images configure Java."""
@@ -74,7 +58,7 @@ ONCE_LOOSER: Final = frozenset({
     "remote.log.manager.copier.thread.pool.size", "remote.log.manager.expiration.thread.pool.size",
     "share.coordinator.snapshot.update.records.per.snapshot",
 })  # fmt: skip
-"""Settings without effect for which an earlier release allows values that 4.3 refuses."""
+"""Settings without effect for which an earlier release allows values that 4.4 refuses."""
 
 _ASSIGNORS: Final = {
     "org.apache.kafka.coordinator.group.assignor.RangeAssignor": "range",
@@ -83,7 +67,7 @@ _ASSIGNORS: Final = {
 
 
 def why_without_effect(name: str) -> str:
-    """Why a setting that Kafka 4.3 does not have is without effect; "" if it is unknown."""
+    """Why a setting that Kafka 4.4 does not have is without effect; "" if it is unknown."""
     for reason, names in _WITHOUT_EFFECT.items():
         for known in names.split():
             if name.startswith(known[:-1]) if known.endswith("*") else name == known:

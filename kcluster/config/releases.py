@@ -8,7 +8,7 @@ from typing import Final
 Release = tuple[int, int]
 """The major and the minor version. Bug-fix releases add no API, feature or setting."""
 
-RELEASES: Final = ((3, 6), (3, 7), (3, 8), (3, 9), (4, 0), (4, 1), (4, 2), (4, 3))
+RELEASES: Final = ((3, 6), (3, 7), (3, 8), (3, 9), (4, 0), (4, 1), (4, 2), (4, 3), (4, 4))
 
 LIKE_KAFKA: Final = "like.kafka"
 """The setting by which the supervisor tells the servers the release."""

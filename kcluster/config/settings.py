@@ -8,6 +8,7 @@ from collections.abc import Mapping
 import msgspec
 
 from kcluster.config.brokers import SYNONYMS
+from kcluster.config.groups import bounds
 from kcluster.config.like_kafka import definitions_of
 from kcluster.config.releases import LIKE_KAFKA, Release, release_of
 from kcluster.config.topics import TIMESTAMP_DIFFERENCE, TOPIC_SETTINGS
@@ -44,6 +45,17 @@ class Settings:
         """The dynamic settings and topic overrides that `_log_config` was made of."""
         self._log_config = LogConfig()
         """The last result of `log_config`."""
+
+    def group_int(self, name: str, overrides: Mapping[str, str]) -> int:
+        """A number of a group. `overrides` are the settings of this group.
+
+        The broker's bounds may have changed since the group got its value. They then limit it, as
+        in Kafka's `GroupConfig.evaluate`."""
+        if name not in overrides:
+            return self.int(f"group.{name}")
+        value, (low, high) = int(overrides[name]), bounds(name)
+        value = min(value, self.int(high)) if high else value
+        return max(value, self.int(low)) if low else value
 
     def text(self, name: str) -> str:
         for layer in (self.dynamic, self._static):

@@ -1,7 +1,7 @@
-"""The settings of topics: all those of Apache Kafka 4.3's `LogConfig`, with its rules.
+"""The settings of topics: all those of Apache Kafka 4.4's `LogConfig`, with its rules.
 
 If a topic does not have a setting, the broker setting that `synonym` names applies. Those that
-only other releases from 3.0 to 4.4 have are accepted too, and listed only when they are set.
+only Kafka 3 has are accepted too, and listed only when they are set.
 """
 
 from __future__ import annotations
@@ -19,7 +19,6 @@ _B, _S, _I, _L, _D, _LIST = (
 
 AS_PRODUCED: Final = "kcluster stores every batch as its producer compressed it."
 NO_TIERS: Final = "kcluster has no tiered storage."
-NO_DEAD_LETTERS: Final = "kcluster has no dead-letter queues for share groups (KIP-1191)."
 NO_RECORD_LIMIT: Final = "kcluster has no setting that limits the size of one decompressed record."
 ONE_FORMAT: Final = "kcluster has only the record format of Kafka 0.11 and later."
 
@@ -47,6 +46,8 @@ TOPIC_SETTINGS: Final = table(
     Definition("delete.retention.ms", _L, "86400000", low=0,
          synonym="log.cleaner.delete.retention.ms",
          doc="The retention time of tombstones in a compacted log."),
+    Definition("errors.deadletterqueue.group.enable", _B, "false",
+         doc="Whether share groups may use this topic as their dead-letter topic (KIP-1191)."),
     Definition("file.delete.delay.ms", _L, "60000", low=0, synonym="log.segment.delete.delay.ms",
          doc="The delay until a deleted segment file is removed from the disk."),
     Definition("flush.messages", _L, str(LONG_MAX), low=1, synonym="log.flush.interval.messages",
@@ -73,6 +74,9 @@ TOPIC_SETTINGS: Final = table(
          synonym="log.cleaner.max.compaction.lag.ms",
          doc="The maximum compaction lag: the longest time until a record is compacted, even if "
          "few records of its log are new."),
+    Definition("max.decompressed.message.bytes", _I, "2147483639", low=1, high=2147483639,
+         synonym="max.decompressed.message.bytes", no_effect=NO_RECORD_LIMIT,
+         doc="The largest size of one record of a compressed batch, when it is decompressed."),
     Definition("max.message.bytes", _I, "1048588", low=0, synonym="message.max.bytes",
          doc="The maximum message size: the largest record batch that is accepted."),
     Definition("message.timestamp.after.max.ms", _L, "3600000", low=0,
@@ -95,6 +99,12 @@ TOPIC_SETTINGS: Final = table(
     Definition("preallocate", _B, "false", synonym="log.preallocate",
          no_effect="kcluster writes segment files as they grow.",
          doc="Preallocation gives a new segment file its full size at once."),
+    Definition("remote.copy.lag.bytes", _L, "-1", low=-1, no_effect=NO_TIERS,
+         synonym="log.remote.copy.lag.bytes",
+         doc="The size of the newest records, which are not yet copied to remote storage."),
+    Definition("remote.copy.lag.ms", _L, "0", low=-1, no_effect=NO_TIERS,
+         synonym="log.remote.copy.lag.ms",
+         doc="The age at which a segment is copied to remote storage."),
     Definition("remote.log.copy.disable", _B, "false", no_effect=NO_TIERS,
          doc="Whether new segments stay out of remote storage."),
     Definition("remote.log.delete.on.disable", _B, "false", no_effect=NO_TIERS,
@@ -125,13 +135,6 @@ TOPIC_SETTINGS: Final = table(
     Definition(TIMESTAMP_DIFFERENCE, _L, None, low=0, is_listed=False,
          doc="Kafka 3's name for both message.timestamp.before.max.ms and "
          "message.timestamp.after.max.ms. It applies where the topic does not have these."),
-    # Kafka 4.4 has these.
-    Definition("errors.deadletterqueue.group.enable", _B, None, is_listed=False,
-         no_effect=NO_DEAD_LETTERS),
-    Definition("max.decompressed.message.bytes", _I, None, low=1, is_listed=False,
-         no_effect=NO_RECORD_LIMIT),
-    Definition("remote.copy.lag.bytes", _L, None, low=-1, is_listed=False, no_effect=NO_TIERS),
-    Definition("remote.copy.lag.ms", _L, None, low=-1, is_listed=False, no_effect=NO_TIERS),
 )  # fmt: skip
 
 

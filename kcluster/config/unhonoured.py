@@ -1,4 +1,4 @@
-"""The broker settings of Apache Kafka 4.3 that have no effect in kcluster, with the reasons.
+"""The broker settings of Apache Kafka 4.4 that have no effect in kcluster, with the reasons.
 
 The settings in `_WITHOUT_EFFECT` are accepted, stored and shown. Many configuration files have
 them, and a cluster does not behave differently without them. The settings in `_REFUSED` are refused
@@ -6,9 +6,9 @@ with a text that says what to use instead, because ignoring them would surprise 
 default values are accepted.
 
 Each row has a setting: name, type, default (`null` for none, `''` for empty), allowed values
-(`0..9`, `1..` or `a|b`; `~` means that upper and lower case are the same), and `dynamic` if clients
-can change it in Kafka while the broker is running. Source: `AbstractKafkaConfig.CONFIG_DEF` and
-`DynamicBrokerConfig`.
+(`0..9`, `1..` or `a|b`; `~` means that upper and lower case are the same), `dynamic` if clients can
+change it in Kafka while the broker is running, and `internal` if DescribeConfigs returns it only
+when it is set. Source: `AbstractKafkaConfig.CONFIG_DEF` and `DynamicBrokerConfig`.
 """
 
 from __future__ import annotations
@@ -18,6 +18,8 @@ from typing import Final
 
 from kcluster.config.definition import Definition
 from kcluster.config.values import Kind
+
+ONLY_STICKY: Final = "Streams groups always have the assignor `sticky`, without warm-up tasks."
 
 _REFUSED: Final = {
     "The data of a cluster lies in one directory: use `kcluster up --dir`.": """
@@ -111,20 +113,17 @@ _WITHOUT_EFFECT: Final = {
         share.coordinator.snapshot.update.records.per.snapshot int 500 0..500
         share.coordinator.state.topic.compression.codec int 0
     """,
-    "kcluster has no streams groups (KIP-1071).": """
-        group.streams.assignment.interval.ms int 1000 0.. dynamic
-        group.streams.heartbeat.interval.ms int 5000 1..
-        group.streams.initial.rebalance.delay.ms int 3000 0..
-        group.streams.max.assignment.interval.ms int 15000 0..
-        group.streams.max.heartbeat.interval.ms int 15000 1..
-        group.streams.max.session.timeout.ms int 60000 1..
-        group.streams.max.size int 2147483647 1..
-        group.streams.max.standby.replicas int 2 0..
-        group.streams.min.assignment.interval.ms int 0 0..
-        group.streams.min.heartbeat.interval.ms int 5000 1..
-        group.streams.min.session.timeout.ms int 45000 1..
-        group.streams.num.standby.replicas int 0 0..
-        group.streams.session.timeout.ms int 45000 1..
+    ONLY_STICKY: """
+        group.streams.assignors list sticky
+        group.streams.max.warmup.replicas int 20 0.. internal
+        group.streams.num.warmup.replicas int 2 0.. internal
+    """,
+    "kcluster has no plugin that stores descriptions of topologies (KIP-1331).": """
+        group.streams.topology.description.plugin.class class null
+    """,
+    "kcluster checks the issuer and the audience of tokens as Apache Kafka 4.3 does.": """
+        sasl.oauthbearer.allow.unverified.audience boolean false
+        sasl.oauthbearer.allow.unverified.issuer boolean false
     """,
     "kcluster has no tiered storage.": """
         follower.fetch.last.tiered.offset.enable boolean false dynamic
@@ -271,14 +270,20 @@ _WITHOUT_EFFECT: Final = {
     """,
     "A group coordinator of kcluster writes and assigns at once, with every protocol it has.": """
         group.consumer.assignment.interval.ms int 1000 0.. dynamic
+        group.consumer.assignor.offload.enable boolean true dynamic internal
         group.consumer.max.assignment.interval.ms int 15000 0..
         group.consumer.min.assignment.interval.ms int 0 0..
         group.coordinator.append.linger.ms int -1 -1..
         group.coordinator.cached.buffer.max.bytes int 1048588 524288.. dynamic
         group.coordinator.rebalance.protocols list classic,consumer,streams consumer|classic|share|streams
         group.share.assignment.interval.ms int 1000 0.. dynamic
+        group.share.assignor.offload.enable boolean true dynamic internal
         group.share.max.assignment.interval.ms int 15000 0..
         group.share.min.assignment.interval.ms int 0 0..
+        group.streams.assignment.interval.ms int 1000 0.. dynamic
+        group.streams.assignor.offload.enable boolean true dynamic internal
+        group.streams.max.assignment.interval.ms int 15000 0..
+        group.streams.min.assignment.interval.ms int 0 0..
         offsets.load.buffer.size int 5242880 1..
         offsets.topic.compression.codec int 0
     """,  # noqa: E501 - one row a setting
@@ -293,7 +298,7 @@ _INTERNAL: Final = (
     "group.consumer.regex.refresh.interval.ms", "group.share.initialize.retry.interval.ms",
     "group.share.persister.class.name", "internal.metadata.delete.delay.millis",
     "internal.metadata.log.segment.bytes", "internal.metadata.max.batch.size.in.bytes",
-    "log.initial.task.delay.ms",
+    "group.share.dlq.manager.class.name", "log.initial.task.delay.ms",
     "remote.log.index.file.cache.ttl.ms", "remote.log.manager.task.retry.backoff.max.ms",
     "remote.log.manager.task.retry.backoff.ms", "remote.log.manager.task.retry.jitter",
     "server.max.startup.time.ms", "share.coordinator.cold.partition.snapshot.interval.ms",
@@ -322,8 +327,7 @@ def refused() -> Iterator[Definition]:
 
 def _definition(row: str, *, no_effect: str = "", refused: str = "") -> Definition:
     name, kind, default, *rest = row.split()
-    is_dynamic = rest[-1:] == ["dynamic"]
-    allowed = rest[0] if len(rest) > is_dynamic else ""
+    allowed = next((word for word in rest if word not in ("dynamic", "internal")), "")
     low, has_range, high = allowed.partition("..")
     return Definition(
         name,
@@ -333,7 +337,8 @@ def _definition(row: str, *, no_effect: str = "", refused: str = "") -> Definiti
         high=int(high) if high else None,
         choices=() if has_range or not allowed else tuple(allowed.lstrip("~").split("|")),
         ignores_case=allowed.startswith("~"),
-        is_dynamic=is_dynamic,
+        is_dynamic="dynamic" in rest,
+        is_listed="internal" not in rest,
         no_effect=no_effect,
         refused=refused,
     )

@@ -106,4 +106,4 @@ def test_the_tables_in_settings_md_agree_with_the_code() -> None:
 def test_every_setting_of_kafka_is_known() -> None:
     lines = KAFKA.read_text().partition("[broker]\n")[2].splitlines()
     assert {line.split()[0] for line in lines} <= BROKER_SETTINGS.keys()
-    assert len(lines) == 340
+    assert len(lines) == 350

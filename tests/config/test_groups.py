@@ -18,7 +18,8 @@ from kcluster.errors import ApiError
 
 
 def test_every_number_of_share_groups_has_both_bounds() -> None:
-    names = [name for name, each in GROUP_SETTINGS.items() if each.synonym and "share" in name]
+    names = [name for name, each in GROUP_SETTINGS.items() if each.low is not None]
+    names = [name for name in names if name.startswith("share.")]
     assert len(names) == 6
     assert all(all(bounds(name)) for name in names)
 
@@ -46,11 +47,24 @@ def test_what_is_no_duration_or_a_negative_one_is_refused(duration: str) -> None
 
 def test_the_refusal_of_a_short_lock_names_the_option_that_allows_it() -> None:
     short = {"share.record.lock.duration.ms": "2000"}
-    with pytest.raises(ApiError, match="which is 15000") as refusal:
+    with pytest.raises(ApiError, match="in the range 15000 to 60000") as refusal:
         check_group_together(short, Settings().int)
     option = str(refusal.value).partition("-X ")[2].partition("`")[0]
     name, _, value = option.partition("=")
     check_group_together(short, Settings(read_start({name: value}).options).int)
+
+
+@pytest.mark.parametrize(
+    ("name", "own", "counts"),
+    [
+        ("streams.num.standby.replicas", None, 0),
+        ("streams.num.standby.replicas", "3", 2),
+        ("streams.task.offset.interval.ms", "1", 15_000),
+        ("streams.initial.rebalance.delay.ms", "7", 7),
+    ],
+)
+def test_a_stored_number_counts_within_the_bounds(name: str, own: str | None, counts: int) -> None:
+    assert Settings().group_int(name, {name: own} if own else {}) == counts
 
 
 def test_the_defaults_of_share_groups_may_lie_outside_the_bounds() -> None:

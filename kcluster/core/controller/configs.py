@@ -1,6 +1,6 @@
 """Checks and stores settings of topics, brokers and groups that clients change.
 
-Messages and error codes are those of Apache Kafka 4.3 (`ConfigurationControlManager`,
+Messages and error codes are those of Apache Kafka 4.4 (`ConfigurationControlManager`,
 `ConfigAdminManager`), because some programs compare them.
 """
 

@@ -1,8 +1,7 @@
 """The features of a cluster and the levels that each may have (KIP-584).
 
 Clients act on each feature that is advertised. It is therefore added to this list only when the
-cluster supports it: `streams.version` is missing for that reason. User interfaces derive the
-version of a cluster from `metadata.version`.
+cluster supports it. User interfaces derive the version of a cluster from `metadata.version`.
 
 `release` is the release of Apache Kafka that the cluster is like, or None.
 """
@@ -15,10 +14,12 @@ from kcluster.config.releases import RELEASES, Release
 
 GROUP_VERSION: Final = "group.version"
 SHARE_VERSION: Final = "share.version"
+STREAMS_VERSION: Final = "streams.version"
 TRANSACTION_VERSION: Final = "transaction.version"
 
 _METADATA_VERSIONS: Final = {
     (3, 6): 14, (3, 7): 19, (3, 8): 20, (3, 9): 21, (4, 0): 25, (4, 1): 27, (4, 2): 29, (4, 3): 30,
+    (4, 4): 33,
 }  # fmt: skip
 """The level of `metadata.version` in a new cluster of each release (`MetadataVersion`)."""
 
@@ -31,6 +32,10 @@ def supported(release: Release | None) -> dict[str, tuple[int, int]]:
         features |= {GROUP_VERSION: (1, 1), TRANSACTION_VERSION: (1, 2)}
     if release >= (4, 1):  # KIP-932
         features[SHARE_VERSION] = (0, 1)
+    if release >= (4, 2):  # KIP-1071
+        features[STREAMS_VERSION] = (0, 1)
+    if release >= (4, 4):  # KIP-1191
+        features[SHARE_VERSION] = (0, 2)
     return features
 
 

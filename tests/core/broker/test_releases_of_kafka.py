@@ -29,6 +29,7 @@ from tests.support.core.controller.playbook import Playbook
 from tests.support.core.controller.topic_requests import forward
 
 HELLO = ApiVersionsRequest(client_software_name="a", client_software_version="1")
+SINCE_4_2 = {"group": 1, "streams": 1, "transaction": 2}
 
 
 def respond(stage, request, version):
@@ -66,7 +67,9 @@ def test_the_newest_release_offers_all_that_kcluster_has():
         ("3.9", (11, 17, 0, None), {"metadata": 21}),
         ("4.0", (12, 17, 1, None), {"metadata": 25, "group": 1, "transaction": 2}),
         ("4.1", (13, 18, 1, 1), {"metadata": 27, "group": 1, "transaction": 2}),
-        ("4.2", (13, 18, 1, 2), {"metadata": 29, "group": 1, "transaction": 2, "share": 1}),
+        ("4.2", (13, 18, 1, 2), {"metadata": 29, "share": 1, **SINCE_4_2}),
+        ("4.3", (13, 18, 1, 2), {"metadata": 30, "share": 1, **SINCE_4_2}),
+        ("4.4", (13, 18, 1, 2), {"metadata": 33, "share": 2, **SINCE_4_2}),
     ],
 )
 def test_api_versions_lists_what_the_release_has(release, highest, features):
@@ -129,6 +132,8 @@ def test_share_groups_of_kafka_4_1_are_off_until_their_feature_is_raised():
         ("4.0", GROUP_RESOURCE, "consumer.session.timeout.ms", "9000", ErrorCode.INVALID_CONFIG),
         ("4.2", GROUP_RESOURCE, "share.delivery.count.limit", "3", ErrorCode.INVALID_CONFIG),
         ("4.3", GROUP_RESOURCE, "share.delivery.count.limit", "3", ErrorCode.NONE),
+        ("4.3", GROUP_RESOURCE, "errors.deadletterqueue.topic.name", "d", ErrorCode.INVALID_CONFIG),
+        ("4.4", GROUP_RESOURCE, "errors.deadletterqueue.topic.name", "d", ErrorCode.NONE),
     ],
 )
 def test_a_setting_is_accepted_where_the_release_accepts_it(release, kind, name, value, error):

@@ -236,10 +236,10 @@ def test_the_protocol_of_transactions_can_be_chosen(p: Playbook) -> None:
 
 def test_share_groups_can_be_turned_off_and_on(p: Playbook) -> None:
     name = features.SHARE_VERSION
-    assert features.levels(p.image.features, None)[name] == 1
+    assert features.levels(p.image.features, None)[name] == 2
     assert update(p, name, 0).error_code == ErrorCode.INVALID_UPDATE_VERSION
-    assert update(p, name, 2).error_code == ErrorCode.INVALID_UPDATE_VERSION
-    for level, kind in ((0, 2), (1, 1)):
+    assert update(p, name, 3).error_code == ErrorCode.INVALID_UPDATE_VERSION
+    for level, kind in ((0, 2), (1, 1), (2, 1)):
         assert update(p, name, level, upgrade_type=kind).error_code == 0
         assert features.levels(p.image.features, None)[name] == level
 

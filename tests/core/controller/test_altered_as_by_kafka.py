@@ -1,4 +1,7 @@
-"""IncrementalAlterConfigs has the same errors, messages and results as Apache Kafka 4.3.1."""
+"""IncrementalAlterConfigs has the same errors, messages and results as Apache Kafka 4.4.0.
+
+Its broker had the lower bounds for the times of consumer groups that kcluster has.
+"""
 
 from __future__ import annotations
 

@@ -283,11 +283,11 @@ def test_features_are_those_that_are_there_and_others_cannot_be_raised(python_ad
     features = python_admin.describe_features()
     levels = {name: levels["finalized"] for name, levels in features.items()}
     assert levels == {
-        "group.version": (1, 1), "metadata.version": (30, 30), "transaction.version": (2, 2),
-        "share.version": (1, 1),
+        "group.version": (1, 1), "metadata.version": (33, 33), "transaction.version": (2, 2),
+        "share.version": (2, 2), "streams.version": (1, 1),
     }  # fmt: skip
     with pytest.raises(InvalidUpdateVersionError, match="does not have the feature"):
-        python_admin.update_features({"streams.version": (UpdateFeatureType.UPGRADE, 1)})
+        python_admin.update_features({"kraft.version": (UpdateFeatureType.UPGRADE, 1)})
 
 
 def test_internal_topics_are_not_made_by_asking_and_not_written_by_clients(

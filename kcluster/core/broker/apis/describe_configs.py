@@ -178,6 +178,8 @@ def _of_group(broker: BrokerContext, group: str) -> Iterator[Described]:
         value = overrides.get(name, default)
         if name in overrides:
             synonyms.insert(0, (name, value, GROUP_OVERRIDE))
+        elif not definition.is_listed:
+            continue
         yield Described(definition, synonyms, value)
 
 

@@ -1,4 +1,4 @@
-"""DescribeConfigs returns the same settings as Apache Kafka 4.3.1."""
+"""DescribeConfigs returns the same settings as Apache Kafka 4.4.0."""
 
 from __future__ import annotations
 
@@ -52,6 +52,8 @@ def expected(resource: str) -> list[str]:
         name, value, kind, flags, *synonyms = each.split()
         if resource == "broker" and name in DEFAULTS:
             value, synonyms = DEFAULTS[name], [f"{name}={DEFAULTS[name]}"]
+        if resource == "group" and (synonym := f"group.{name}") in DEFAULTS:
+            value, synonyms = DEFAULTS[synonym], [f"{synonym}={DEFAULTS[synonym]}"]
         if resource == "broker" and name in FIXED:
             flags = "r" + flags[1]
         found.append(" ".join([name, value, kind, flags, *synonyms]))

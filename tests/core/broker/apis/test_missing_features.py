@@ -48,8 +48,9 @@ def test_api_versions_lists_the_features_that_there_are() -> None:
         finalized = {each.name: each.max_version_level for each in response.finalized_features}
         assert finalized == {
             "group.version": 1,
-            "metadata.version": 30,
-            "share.version": 1,
+            "metadata.version": 33,
+            "share.version": 2,
+            "streams.version": 1,
             "transaction.version": 2,
         }
         supported = {
@@ -57,7 +58,7 @@ def test_api_versions_lists_the_features_that_there_are() -> None:
         }
         assert supported == {
             "group.version": (1, 1),
-            "metadata.version": (30, 30),
+            "metadata.version": (33, 33),
             "transaction.version": (1, 2),
-            **({"share.version": (0, 1)} if version >= 4 else {}),
+            **({"share.version": (0, 2), "streams.version": (0, 1)} if version >= 4 else {}),
         }

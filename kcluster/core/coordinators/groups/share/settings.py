@@ -7,7 +7,7 @@ from collections.abc import Mapping
 import msgspec
 
 from kcluster.config import Settings
-from kcluster.config.groups import GROUP_SETTINGS, bounds, reset_duration_ms
+from kcluster.config.groups import GROUP_SETTINGS, reset_duration_ms
 
 
 class ShareSettings(msgspec.Struct, frozen=True):
@@ -29,12 +29,7 @@ def settings_of(broker: Settings, own: Mapping[str, str]) -> ShareSettings:
     """The settings of a group that has the configs `own`."""
 
     def number(name: str) -> int:
-        # The broker's bounds may have changed since the group got its value. They then limit it, as
-        # in Kafka's `GroupConfig.evaluate`.
-        if name not in own:
-            return broker.int(f"group.{name}")
-        least, most = map(broker.int, bounds(name))
-        return max(least, min(int(own[name]), most))
+        return broker.group_int(name, own)
 
     def text(name: str) -> str:
         return own.get(name) or str(GROUP_SETTINGS[name].default)
