@@ -195,7 +195,11 @@ APIS: Final[dict[int, Api]] = {
 # fmt: on
 """The supported APIs, by key."""
 
-CLIENT_APIS: Final = APIS | {89: _api(89, "StreamsGroupDescribe", "0", 0)}
+CLIENT_APIS: Final = APIS | {
+    88: _api(88, "StreamsGroupHeartbeat", "0-1", 0),
+    89: _api(89, "StreamsGroupDescribe", "0-1", 0),
+    93: _api(93, "StreamsGroupTopologyDescriptionUpdate", "0", 0),
+}
 """The APIs that the client can call, by key. It sends the additional ones only to other Kafkas."""
 
 _BY_NAME: Final = {api.name: api for api in CLIENT_APIS.values()}

@@ -25,6 +25,7 @@ from kcluster.wire.records import (
     consumer_group_records,
     group_records,
     share_group_records,
+    streams_group_records,
     transaction_records,
 )
 from tests.support.wire.api_gaps import GAPS
@@ -36,6 +37,13 @@ GROUP_JAR = HOME / "libs" / "kafka-group-coordinator-4.3.1.jar"
 TRANSACTION_JAR = HOME / "libs" / "kafka-transaction-coordinator-4.3.1.jar"
 
 needs_jar = pytest.mark.skipif(not JAR.exists(), reason=f"no Kafka definitions: {JAR} is missing")
+
+OTHER_NAMES = {
+    "TopicConfig": "KeyValue",
+    "LastAssignmentConfig": "KeyValue",
+    "TaskIds": "HeldTaskIds",
+}
+"""The structs of streams groups that several messages share, or whose name two structs have."""
 
 
 @functools.cache
@@ -88,8 +96,11 @@ def compare(cls: type[Struct], facts: list[dict[str, Any]], common: dict[str, An
         kind = fact["type"]
         assert field.is_array == kind.startswith("[]"), where
         present = fact.get("versions") or fact["taggedVersions"]
-        assert field.versions == version_range(present), where
         nullable = fact.get("nullableVersions")
+        if cls.__name__.startswith("TopologyDescription"):
+            # StreamsGroupDescribe has these structs from version 1 on, and API 93 from 0 on.
+            present, nullable = "0+", nullable and "0+"
+        assert field.versions == version_range(present), where
         assert field.nullable == (version_range(nullable) if nullable else NO_VERSIONS), where
         assert field.tag == fact.get("tag"), where
         tagged = fact.get("taggedVersions")
@@ -100,7 +111,7 @@ def compare(cls: type[Struct], facts: list[dict[str, Any]], common: dict[str, An
             assert field.default == default_of(fact), where
             count += 1
             continue
-        assert field.type.__name__ == kind, where
+        assert field.type.__name__ in (kind, OTHER_NAMES.get(kind)), where
         inner = fact.get("fields") or common[kind]
         count += 1 + compare(field.type, inner, common)
         if field.is_array or fact.get("default", "") in ("null", None):
@@ -131,6 +142,7 @@ def test_a_message_class_agrees_with_kafkas_definition(cls: type[Message]) -> No
         group_records.GroupMetadataValue,
         *(cls for kind in consumer_group_records.KINDS for cls in kind),
         *(cls for kind in share_group_records.KINDS for cls in kind),
+        *(cls for kind in streams_group_records.KINDS for cls in kind),
     ],
     ids=lambda cls: cls.__name__,
 )

@@ -1,8 +1,10 @@
-"""StreamsGroupDescribe (89): state, topology and members of streams groups. Only the client has it.
+"""StreamsGroupDescribe (89): state, topology and members of streams groups.
 
-Version 0, flexible.
+Versions 0-1, flexible from 0.
 
-Source: KIP-1071.
+  1   the description of the topology (KIP-1331), assignor_name (KIP-1357)
+
+Sources: KIP-1071, KIP-1331, KIP-1357.
 """
 
 from __future__ import annotations
@@ -13,24 +15,20 @@ import msgspec
 
 from kcluster.wire.apis import ApiMessage
 from kcluster.wire.codec.plan import Struct
-from kcluster.wire.codec.types import Bool, Int16, Int32, Int64, String, UInt16, versions
+from kcluster.wire.codec.types import Bool, Int8, Int16, Int32, String, versions
+from kcluster.wire.messages.streams_group_heartbeat import (
+    Endpoint,
+    KeyValue,
+    TaskIds,
+    TaskOffset,
+    TopicInfo,
+)
 
 
 class StreamsGroupDescribeRequest(ApiMessage):
     group_ids: Annotated[list[String], versions("0+")] = []
     include_authorized_operations: Annotated[Bool, versions("0+")] = False
-
-
-class KeyValue(Struct):
-    key: Annotated[String, versions("0+")] = ""
-    value: Annotated[String, versions("0+")] = ""
-
-
-class TopicInfo(Struct):
-    name: Annotated[String, versions("0+")] = ""
-    partitions: Annotated[Int32, versions("0+")] = 0
-    replication_factor: Annotated[Int16, versions("0+")] = 0
-    topic_configs: Annotated[list[KeyValue], versions("0+")] = []
+    include_topology_description: Annotated[Bool, versions("1+")] = False
 
 
 class Subtopology(Struct):
@@ -44,22 +42,6 @@ class Subtopology(Struct):
 class Topology(Struct):
     epoch: Annotated[Int32, versions("0+")] = 0
     subtopologies: Annotated[list[Subtopology] | None, versions("0+", nullable="0+")] = None
-
-
-class Endpoint(Struct):
-    host: Annotated[String, versions("0+")] = ""
-    port: Annotated[UInt16, versions("0+")] = 0
-
-
-class TaskOffset(Struct):
-    subtopology_id: Annotated[String, versions("0+")] = ""
-    partition: Annotated[Int32, versions("0+")] = 0
-    offset: Annotated[Int64, versions("0+")] = 0
-
-
-class TaskIds(Struct):
-    subtopology_id: Annotated[String, versions("0+")] = ""
-    partitions: Annotated[list[Int32], versions("0+")] = []
 
 
 class Assignment(Struct):
@@ -88,6 +70,36 @@ class Member(Struct):
     is_classic: Annotated[Bool, versions("0+")] = False
 
 
+class TopologyDescriptionNode(Struct):
+    name: Annotated[String, versions("0+")] = ""
+    node_type: Annotated[Int8, versions("0+")] = 0
+    source_topics: Annotated[list[String], versions("0+")] = []
+    sink_topic: Annotated[String | None, versions("0+", nullable="0+")] = None
+    stores: Annotated[list[String], versions("0+")] = []
+    successors: Annotated[list[String], versions("0+")] = []
+
+
+class TopologyDescriptionSubtopology(Struct):
+    subtopology_id: Annotated[String, versions("0+")] = ""
+    nodes: Annotated[list[TopologyDescriptionNode], versions("0+")] = []
+
+
+class TopologyDescriptionGlobalStore(Struct):
+    source: Annotated[TopologyDescriptionNode, versions("0+")] = msgspec.field(
+        default_factory=TopologyDescriptionNode
+    )
+    processor: Annotated[TopologyDescriptionNode, versions("0+")] = msgspec.field(
+        default_factory=TopologyDescriptionNode
+    )
+
+
+class TopologyDescription(Struct):
+    """StreamsGroupTopologyDescriptionUpdate has this struct from its version 0 on."""
+
+    subtopologies: Annotated[list[TopologyDescriptionSubtopology], versions("0+")] = []
+    global_stores: Annotated[list[TopologyDescriptionGlobalStore], versions("0+")] = []
+
+
 class DescribedGroup(Struct):
     error_code: Annotated[Int16, versions("0+")] = 0
     error_message: Annotated[String | None, versions("0+", nullable="0+")] = None
@@ -98,6 +110,12 @@ class DescribedGroup(Struct):
     topology: Annotated[Topology | None, versions("0+", nullable="0+")] = None
     members: Annotated[list[Member], versions("0+")] = []
     authorized_operations: Annotated[Int32, versions("0+")] = -2147483648
+    topology_description: Annotated[TopologyDescription | None, versions("1+", nullable="1+")] = (
+        None
+    )
+    topology_description_status: Annotated[Int8, versions("1+")] = 0
+    """0: it was not requested; 1: none is stored; 2: an error; 3: it is in this response."""
+    assignor_name: Annotated[String | None, versions("1+", nullable="1+")] = None
 
 
 class StreamsGroupDescribeResponse(ApiMessage):

@@ -10,7 +10,7 @@ Batches
     schema_ids          tells whether encoded records name a schema
 
 The records of internal topics
-    group_records, consumer_group_records, share_group_records
+    group_records, consumer_group_records, share_group_records, streams_group_records
                         those of `__consumer_offsets`, for each kind of group
     share_state_records those of `__share_group_state`
     transaction_records those of `__transaction_state`

@@ -5,8 +5,8 @@
 
 All versions can be read. Values are written in version 3, which every Kafka since 2.3 can read. An
 offset with its own expiry time is written in version 1, because later versions do not have that
-field. `consumer_group_records` has the types 3 to 8 and 16, and `share_group_records` those from 10
-to 15. Others belong to group protocols that kcluster does not support.
+field. `consumer_group_records` has the types 3 to 8 and 16, `share_group_records` those from 10 to
+15, and `streams_group_records` those from 17 to 23.
 
 Sources: `GroupMetadataValue`, `OffsetCommitValue` of Kafka's group coordinator; KIP-848, KIP-915.
 """
@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable
+from importlib import import_module
 from typing import TYPE_CHECKING, Annotated, ClassVar, Final, TypeAlias
 
 from kcluster.errors import CorruptLogError, RemoteProtocolError
@@ -26,8 +27,10 @@ from kcluster.wire.records.batches import Record
 
 if TYPE_CHECKING:
     from kcluster.wire.records import share_group_records as share
+    from kcluster.wire.records import streams_group_records as streams
 
 SHARE_TYPES: Final = range(10, 16)
+STREAMS_TYPES: Final = range(17, 24)
 _PREFIX: Final = struct.Struct(">h")
 _LEGACY_OFFSET_COMMIT: Final = 0
 VALUE_VERSION: Final = 3
@@ -86,8 +89,10 @@ class GroupMetadataValue(Message):
     members: Annotated[list[MemberMetadata], versions("0+")] = []
 
 
-Key: TypeAlias = "OffsetCommitKey | GroupMetadataKey | consumer.Key | share.Key"
-Value: TypeAlias = "OffsetCommitValue | GroupMetadataValue | consumer.Value | share.Value"
+Key: TypeAlias = "OffsetCommitKey | GroupMetadataKey | consumer.Key | share.Key | streams.Key"
+Value: TypeAlias = (
+    "OffsetCommitValue | GroupMetadataValue | consumer.Value | share.Value | streams.Value"
+)
 
 _KEYS: Final[dict[int, type[Key]]] = {
     _LEGACY_OFFSET_COMMIT: OffsetCommitKey,
@@ -127,11 +132,12 @@ def decode_key(data: bytes) -> Key | None:
     """Decode a key. Returns None for an unknown record type. Raises CorruptLogError."""
     try:
         [kind] = _PREFIX.unpack_from(data)
-        if kind not in _KEYS and kind in SHARE_TYPES:
-            from kcluster.wire.records.share_group_records import KINDS  # noqa: PLC0415 - rarely needed
-
-            _KEYS.update((key.KEY, key) for key, _ in KINDS)
-            _VALUES.update(KINDS)
+        if kind not in _KEYS and (kind in SHARE_TYPES or kind in STREAMS_TYPES):
+            # Few clusters have such groups, so their classes are imported with the first record.
+            name = "share" if kind in SHARE_TYPES else "streams"
+            kinds = import_module(f"kcluster.wire.records.{name}_group_records").KINDS
+            _KEYS.update((key.KEY, key) for key, _ in kinds)
+            _VALUES.update(kinds)
         cls = _KEYS.get(kind)
         return None if cls is None else decode(cls, data, 0, _PREFIX.size)
     except (struct.error, RemoteProtocolError) as error:

@@ -18,6 +18,7 @@ from kcluster.wire.messages import list_transactions as lt
 from kcluster.wire.messages import offset_commit as oc
 from kcluster.wire.messages import offset_fetch as of
 from kcluster.wire.messages import streams_group_describe as st
+from kcluster.wire.messages.streams_group_heartbeat import TaskIds, TopicInfo
 from tests.support.client_core.coordinated import COORDINATOR, Coordinated
 
 KAFKA_2_8 = {
@@ -106,9 +107,9 @@ class OtherKafka(Coordinated):
     def _StreamsGroupDescribeRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
         parts = [
             st.Subtopology("0", source_topics=["orders"]),
-            st.Subtopology("1", repartition_source_topics=[st.TopicInfo("by-key")]),
+            st.Subtopology("1", repartition_source_topics=[TopicInfo("by-key")]),
         ]
-        tasks = st.Assignment([st.TaskIds("0", [0]), st.TaskIds("1", [2])], [st.TaskIds("1", [0])])
+        tasks = st.Assignment([TaskIds("0", [0]), st.TaskIds("1", [2])], [st.TaskIds("1", [0])])
         member = st.Member("m-3", assignment=tasks, target_assignment=tasks)
         groups = [
             st.DescribedGroup(
