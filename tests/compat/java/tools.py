@@ -52,6 +52,9 @@ def coordinates() -> list[str]:
     return [line for line in lines if line and not line.startswith("#")]
 
 
+RELEASE = coordinates()[0].rpartition(":")[2]
+
+
 def pom(coordinates: Iterable[str]) -> str:
     """A file with which Maven copies these jars and what they need."""
     return POM.format(
@@ -65,9 +68,10 @@ def jars() -> Path:
     return fetched(coordinates(), jars_folder())
 
 
-def jars_folder() -> Path:
-    given = os.environ.get("KCLUSTER_KAFKA_JARS")
-    return Path(given) if given else Path.home() / ".cache" / "kafka-peer" / "libs"
+def jars_folder(suffix: str = f"{RELEASE}-tools") -> Path:
+    """The name of a folder has the release, so that no class path has the jars of two."""
+    prefix = os.environ.get("KCLUSTER_KAFKA_JARS") or Path.home() / ".cache" / "kafka-peer" / "libs"
+    return Path(f"{Path(prefix)}-{suffix}")
 
 
 def fetched(names: Sequence[str], folder: Path) -> Path:

@@ -53,8 +53,7 @@ def jars(release: str) -> Path:
     names.append(f"org.apache.kafka:kafka_2.13:{release}")
     if numbers(release) >= (4, 2):
         names.append(f"org.apache.kafka:kafka-streams:{release}")
-    usual = tools.jars_folder()
-    return tools.fetched(names, usual.with_name(f"{usual.name}-{release}"))
+    return tools.fetched(names, tools.jars_folder(release))
 
 
 @dataclass

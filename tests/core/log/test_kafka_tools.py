@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import subprocess
 from pathlib import Path
@@ -15,6 +14,7 @@ from kcluster.core.log.partition_log import Restart
 from kcluster.core.log.producers import Producers
 from kcluster.wire.records.batches import Record, batches, build_batch
 from kcluster.wire.records.compression import Compression
+from tests.compat.java import tools
 from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
 from tests.support.core.log.compacting import Writer, compact, compacted_config, records_in
 from tests.support.core.log.transacting import end, transactional
@@ -30,9 +30,9 @@ COMPLAINTS = (
 
 
 def jars() -> str:
-    folder = os.environ.get("KCLUSTER_KAFKA_JARS") or str(Path.home() / ".cache/kafka-peer/libs")
-    if not shutil.which("java") or not list(Path(folder).glob("kafka_*.jar")):
-        pytest.skip(f"needs java and Apache Kafka's jars in {folder} (KCLUSTER_KAFKA_JARS)")
+    folder = tools.jars_folder()
+    if not shutil.which("java") or not list(folder.glob("kafka_*.jar")):
+        pytest.skip(f"needs java and Apache Kafka's jars in {folder}")
     return f"{folder}/*"
 
 
