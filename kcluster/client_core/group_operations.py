@@ -386,7 +386,8 @@ def delete_group(group: str) -> Operation[None]:
     response, _ = yield from at_coordinator(
         GROUPS, group, request, lambda each: each.results[0].error_code
     )
-    refuse(response.results[0].error_code, None, f"group {group}")
+    result = response.results[0]
+    refuse(result.error_code, result.error_message, f"group {group}")
 
 
 def try_delete_groups(names: Sequence[str]) -> Operation[dict[str, ApiError]]:

@@ -5,7 +5,7 @@ To support an API, add its row here, its messages in `wire/messages/`, and a fil
 its first request arrives, so that brokers start faster. The messages take their key and their
 versions from the row (`ApiMessage`). docs/reference/kafka-apis.md also lists the other APIs.
 
-Source: Apache Kafka 4.3.1's message definitions; KAFKA-18659 for Produce.
+Source: Apache Kafka 4.4.0's message definitions; KAFKA-18659 for Produce.
 """
 
 from __future__ import annotations
@@ -122,7 +122,7 @@ APIS: Final[dict[int, Api]] = {
         _api(15, "DescribeGroups", "0-6", 5),
         _api(16, "ListGroups", "0-5", 3),
         _api(17, "SaslHandshake", "0-1", None),
-        _api(18, "ApiVersions", "0-4", 3),
+        _api(18, "ApiVersions", "0-5", 3),
         _api(19, "CreateTopics", "2-7", 5),
         _api(20, "DeleteTopics", "1-6", 4),
         _api(21, "DeleteRecords", "0-2", 2),
@@ -138,7 +138,7 @@ APIS: Final[dict[int, Api]] = {
         _api(25, "AddOffsetsToTxn", "0-4", 3),
         _api(26, "EndTxn", "0-5", 3),
         _api(27, "WriteTxnMarkers", "1-2", 1),
-        _api(28, "TxnOffsetCommit", "0-5", 3),
+        _api(28, "TxnOffsetCommit", "0-6", 3),
         _api(29, "DescribeAcls", "1-3", 2),
         _api(30, "CreateAcls", "1-3", 2),
         _api(31, "DeleteAcls", "1-3", 2),
@@ -155,7 +155,7 @@ APIS: Final[dict[int, Api]] = {
             41, "DescribeDelegationToken", "1-3", 2,
             note="the same response as from Kafka without SASL",
         ),
-        _api(42, "DeleteGroups", "0-2", 2),
+        _api(42, "DeleteGroups", "0-3", 2),
         _api(43, "ElectLeaders", "0-2", 2),
         _api(44, "IncrementalAlterConfigs", "0-1", 1),
         _api(45, "AlterPartitionReassignments", "0-1", 0),

@@ -43,8 +43,13 @@ _ADDED: Final[dict[Release, dict[str, int]]] = {
     (4, 2): {
         "ListOffsets": 11, "OffsetCommit": 10, "OffsetFetch": 10, "WriteTxnMarkers": 2,
         "ShareFetch": 2, "ShareAcknowledge": 2, "DescribeShareGroupOffsets": 1,
+        "StreamsGroupHeartbeat": 0, "StreamsGroupDescribe": 0,
     },
     (4, 3): {"DescribeLogDirs": 5},
+    (4, 4): {
+        "ApiVersions": 5, "TxnOffsetCommit": 6, "DeleteGroups": 3, "StreamsGroupHeartbeat": 1,
+        "StreamsGroupDescribe": 1, "StreamsGroupTopologyDescriptionUpdate": 0,
+    },
 }  # fmt: skip
 """The version of each API that a release has added."""
 

@@ -1,15 +1,12 @@
 """Compares every message class with Kafka's message definitions, field by field.
 
-The definitions are in `kafka-clients-4.3.1.jar`, which is not part of this repository. The tests
-look for it in `$KAFKA_PEER_HOME/libs` (by default `~/.cache/kafka-peer/libs`), and are skipped if
-it is not there.
+The definitions are in the jars that `make test-java` fetches. The tests are skipped without them.
 """
 
 from __future__ import annotations
 
 import functools
 import json
-import os
 import re
 import zipfile
 from pathlib import Path
@@ -28,13 +25,14 @@ from kcluster.wire.records import (
     streams_group_records,
     transaction_records,
 )
+from tests.compat.java import tools
 from tests.support.wire.api_gaps import GAPS
 from tests.support.wire.samples import ALL_CLASSES
 
-HOME = Path(os.environ.get("KAFKA_PEER_HOME", Path.home() / ".cache" / "kafka-peer"))
-JAR = HOME / "libs" / "kafka-clients-4.3.1.jar"
-GROUP_JAR = HOME / "libs" / "kafka-group-coordinator-4.3.1.jar"
-TRANSACTION_JAR = HOME / "libs" / "kafka-transaction-coordinator-4.3.1.jar"
+JAR, GROUP_JAR, TRANSACTION_JAR = (
+    tools.jars_folder() / f"kafka-{name}-{tools.RELEASE}.jar"
+    for name in ("clients", "group-coordinator", "transaction-coordinator")
+)
 
 needs_jar = pytest.mark.skipif(not JAR.exists(), reason=f"no Kafka definitions: {JAR} is missing")
 

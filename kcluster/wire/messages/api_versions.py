@@ -1,6 +1,6 @@
 """ApiVersions (18): which requests the broker supports, in which versions.
 
-Versions 0-4, flexible from 3.
+Versions 0-5, flexible from 3.
 
 Nearly every client sends this request first, when it does not know yet which versions the broker
 supports. So the response header is always v0, even where the body is flexible. A request in an
@@ -8,8 +8,9 @@ unsupported version gets a response with UNSUPPORTED_VERSION and the supported r
 
   3   the client's name and version (KIP-511); features (KIP-584)
   4   features may have a lowest version of 0; below v4 such features are left out
+  5   the cluster and the broker that the client expects; REBOOTSTRAP_REQUIRED (KIP-1242)
 
-Sources: KIP-35, KIP-511, KIP-584, KIP-1022.
+Sources: KIP-35, KIP-511, KIP-584, KIP-1022, KIP-1242.
 """
 
 from __future__ import annotations
@@ -24,6 +25,8 @@ from kcluster.wire.codec.types import Bool, Int16, Int32, Int64, String, version
 class ApiVersionsRequest(ApiMessage):
     client_software_name: Annotated[String, versions("3+")] = ""
     client_software_version: Annotated[String, versions("3+")] = ""
+    cluster_id: Annotated[String | None, versions("5+", nullable="5+")] = None
+    node_id: Annotated[Int32, versions("5+")] = -1
 
 
 class ApiVersion(Struct):

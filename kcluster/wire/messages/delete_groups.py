@@ -1,8 +1,10 @@
 """DeleteGroups (42): delete groups that have no members, and their committed offsets.
 
-Versions 0-2, flexible from 2.
+Versions 0-3, flexible from 2.
 
-Source: KIP-229.
+  3   an error message for each group (KIP-1331)
+
+Sources: KIP-229, KIP-1331.
 """
 
 from __future__ import annotations
@@ -21,6 +23,7 @@ class DeleteGroupsRequest(ApiMessage):
 class DeletableGroupResult(Struct):
     group_id: Annotated[String, versions("0+")] = ""
     error_code: Annotated[Int16, versions("0+")] = 0
+    error_message: Annotated[String | None, versions("3+", nullable="3+")] = None
 
 
 class DeleteGroupsResponse(ApiMessage):

@@ -1,6 +1,6 @@
 """InitProducerId (22): get a producer id and epoch, for idempotence and for transactions.
 
-Versions 0-6, flexible from 2. Version 6 is not stable in Kafka 4.3, so no broker advertises it.
+Versions 0-6, flexible from 2. Version 6 is not stable in Kafka 4.4, so no broker advertises it.
 
   3   a producer can send its id and epoch, and gets a higher epoch (KIP-360)
   4   PRODUCER_FENCED instead of INVALID_PRODUCER_EPOCH

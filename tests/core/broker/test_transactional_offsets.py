@@ -15,6 +15,7 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import encode
 from kcluster.wire.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
+from kcluster.wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from kcluster.wire.messages.create_topics import CreatableTopicResult, CreateTopicsResponse
 from kcluster.wire.messages.txn_offset_commit import (
     TxnOffsetCommitRequest,
@@ -24,6 +25,7 @@ from kcluster.wire.messages.txn_offset_commit import (
 from kcluster.wire.records.batches import Record, build_batch
 from kcluster.wire.records.group_records import OffsetCommitKey, encode_key
 from tests.support.core.broker.groups_stage import OFFSETS, OFFSETS_ID, commit, fetch, versions
+from tests.support.core.broker.stage import TOPIC_ID
 from tests.support.core.broker.transactions_stage import ID, Transactions, end, initialize
 
 UNSTABLE = ErrorCode.UNSTABLE_OFFSET_COMMIT
@@ -81,12 +83,13 @@ def committing(
     part = TxnOffsetCommitRequestPartition(
         partition_index=0, committed_offset=offset, committed_metadata=metadata
     )
+    topic_id = TOPIC_ID if topic == "orders" else b"?" * 16
     return TxnOffsetCommitRequest(
         transactional_id=ID,
         group_id="g",
         producer_id=producer.id,
         producer_epoch=producer.epoch,
-        topics=[TxnOffsetCommitRequestTopic(name=topic, partitions=[part])],
+        topics=[TxnOffsetCommitRequestTopic(topic, topic_id, [part])],
     )
 
 
@@ -101,6 +104,35 @@ def test_offsets_count_when_their_transaction_is_committed(version: int, commits
     end_version = 5 if version >= ADDING_VERSION else 4
     assert processing.ask(end(producer, commits=commits), end_version).error_code == 0
     assert processing.offset(is_stable=True) == (5 if commits else 3)
+
+
+@pytest.mark.parametrize(
+    ("version", "unknown", "missing", "stale"),
+    [
+        (5, "UNKNOWN_TOPIC_OR_PARTITION", "ILLEGAL_GENERATION", "ILLEGAL_GENERATION"),
+        (6, "UNKNOWN_TOPIC_ID", "GROUP_ID_NOT_FOUND", "STALE_MEMBER_EPOCH"),
+    ],
+)
+def test_version_6_has_errors_of_its_own(
+    version: int, unknown: str, missing: str, stale: str
+) -> None:
+    """KIP-1319."""
+    processing = Processing()
+    producer = processing.producer()
+
+    def error(topic: str, epoch: int) -> str:
+        request = committing(producer, 5, topic)
+        request.member_id, request.generation_id_or_member_epoch = "m", epoch
+        [result] = processing.ask(request, version).topics
+        assert (result.topic_id == request.topics[0].topic_id) == (version == 6)
+        return ErrorCode(result.partitions[0].error_code).name
+
+    assert (error("other", 1), error("orders", 1)) == (unknown, missing)
+    join = ConsumerGroupHeartbeatRequest(
+        "g", "m", rebalance_timeout_ms=1000, subscribed_topic_names=["orders"], topic_partitions=[]
+    )
+    epoch = processing.ask(join, 1).member_epoch
+    assert (error("orders", epoch - 1), error("orders", epoch)) == (stale, "NONE")
 
 
 @pytest.mark.parametrize("version", [7, 8, 9, 10])

@@ -1,6 +1,6 @@
 """What a user may do with each API under many sets of ACLs, asked of any Kafka broker.
 
-`kafka_acls.jsonl` has the answers of Apache Kafka 4.3.1. To record them again, start it with a
+`kafka_acls.jsonl` has the answers of Apache Kafka 4.4.0. To record them again, start it with a
 listener for PLAIN (user and password `alice`), and one where everybody is a super user:
 
     python -m tests.support.live.acl_table OPEN_HOST:PORT SASL_HOST:PORT > kafka_acls.jsonl
@@ -231,15 +231,9 @@ def _requests(ids: dict[str, bytes]) -> Iterator[tuple[str, int, dict[str, Any]]
         -1,
         {"markers": [{"topics": [{"name": "gone", "partition_indexes": [0]}]}]},
     )
-    yield (
-        "TxnOffsetCommit",
-        3,
-        {
-            "transactional_id": "t",
-            "group_id": "g",
-            "topics": topics(partitions=committed),
-        },
-    )
+    for version, some in ((3, topics), (6, by_id)):
+        offsets = {"transactional_id": "t", "group_id": "g", "topics": some(partitions=committed)}
+        yield "TxnOffsetCommit", version, offsets
     yield "DescribeAcls", -1, {
         "resource_type_filter": 2, "resource_name_filter": "none", "pattern_type_filter": 3,
         "principal_filter": None, "host_filter": None, "operation": 1, "permission_type": 1,

@@ -1,6 +1,6 @@
 """The APIs of Kafka that a kcluster broker does not support, with the reasons.
 
-`APIS` and this table together have every API of Apache Kafka 4.3.1. A test compares them with
+`APIS` and this table together have every API of Apache Kafka 4.4.0. A test compares them with
 Kafka's message definitions, and the table in docs/reference/kafka-apis.md is generated from them.
 Brokers do not advertise the APIs in this table, so clients do not call them. To support one, move
 its line to `APIS`.
@@ -72,8 +72,10 @@ GAPS: Final[dict[int, Gap]] = {
         _gap(85, "WriteShareGroupState", "0-1", _SHARE),
         _gap(86, "DeleteShareGroupState", "0", _SHARE),
         _gap(87, "ReadShareGroupStateSummary", "0-1", _SHARE),
-        _gap(88, "StreamsGroupHeartbeat", "0", _STREAMS),
-        _gap(89, "StreamsGroupDescribe", "0", _STREAMS),
+        _gap(88, "StreamsGroupHeartbeat", "0-1", _STREAMS),
+        _gap(89, "StreamsGroupDescribe", "0-1", _STREAMS),
+        _gap(93, "StreamsGroupTopologyDescriptionUpdate", "0", _STREAMS),
+        _gap(94, "UnregisterController", "0", _VOTERS),
     )
 }
 """The unsupported APIs, by key."""

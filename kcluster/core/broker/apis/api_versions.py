@@ -1,12 +1,15 @@
 """ApiVersions (key 18): the APIs, versions and features of this broker.
 
-Versions 0-4. Clients send this request first on every connection. The response header is always
+Versions 0-5. Clients send this request first on every connection. The response header is always
 version 0. A request in an unknown version gets a body of version 0 with UNSUPPORTED_VERSION and
 the supported versions of this API, so that a newer client can repeat it in one of them (KIP-511).
 
 From version 3 on, the client names its software. Only features that kcluster has are listed,
 because clients use every feature they find here (KIP-584). Up to version 3, features whose lowest
 level is 0 are left out, because older clients cannot read them (KAFKA-17011).
+
+From version 5 on, the client may name the cluster and the broker that it expects. If its address
+now belongs to another one, it gets REBOOTSTRAP_REQUIRED, and discards its metadata (KIP-1242).
 """
 
 from __future__ import annotations
@@ -46,6 +49,12 @@ def handle(
         and _SOFTWARE.match(request.client_software_version)
     ):
         return ApiVersionsResponse(error_code=ErrorCode.INVALID_REQUEST)
+    if (request.cluster_id is None) != (request.node_id == -1):
+        return ApiVersionsResponse(error_code=ErrorCode.INVALID_REQUEST)
+    if request.cluster_id is not None and (
+        request.cluster_id != state.image.cluster_id or request.node_id != state.broker_id
+    ):
+        return ApiVersionsResponse(error_code=ErrorCode.REBOOTSTRAP_REQUIRED)
     call.connection.introduce(request.client_software_name, request.client_software_version)
     return ApiVersionsResponse(
         api_keys=_advertised(state.apis.values()),

@@ -1,7 +1,7 @@
 """DeleteGroups (key 42): delete groups without members, and their offsets.
 
-Versions 0-2. A group that has members is refused with NON_EMPTY_GROUP. The response is sent when
-the deletions are committed.
+Versions 0-3. A group that has members is refused with NON_EMPTY_GROUP. The response is sent when
+the deletions are committed. As in Kafka, these errors have no message in version 3.
 """
 
 from __future__ import annotations

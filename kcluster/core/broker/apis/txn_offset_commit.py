@@ -1,6 +1,6 @@
 """TxnOffsetCommit (key 28): commits offsets of a group together with a transaction.
 
-Versions 0-5. The group coordinator writes the offsets to `__consumer_offsets` and responds when
+Versions 0-6. The group coordinator writes the offsets to `__consumer_offsets` and responds when
 that is committed. They count when the transaction's marker is there. Until then, OffsetFetch with
 `require_stable` returns no offset for these partitions (TXN-12).
 
@@ -11,6 +11,9 @@ there, so clients need no AddOffsetsToTxn (KIP-890).
 From version 3 on, a request names the member of the group that has read the records, and its
 generation (KIP-447). A member of an older generation is refused with ILLEGAL_GENERATION, because
 another one may have read the same records (TXN-13).
+
+Version 6 names topics by id. It reports a missing group as GROUP_ID_NOT_FOUND, and an old member
+epoch as STALE_MEMBER_EPOCH, where earlier versions have ILLEGAL_GENERATION (KIP-1319).
 """
 
 from __future__ import annotations
@@ -43,6 +46,9 @@ ABORTABLE_VERSION = 4
 ADDING_VERSION = 5
 """The first version that adds the group's partition to the transaction."""
 
+TOPIC_ID_VERSION = 6
+"""The first version with topic ids, GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH."""
+
 LOADING_VERSION = 2
 """The first version with COORDINATOR_LOAD_IN_PROGRESS. Older clients do not try again after that
 error (KAFKA-7296)."""
@@ -55,21 +61,25 @@ def handle(broker: BrokerContext, call: Call, request: TxnOffsetCommitRequest, t
     entries: dict[TopicAndPartition, Committed] = {}
     waiting: list[TxnOffsetCommitResponsePartition] = []
     metadata_max_length = broker.state.settings.int("offset.metadata.max.bytes")
+    by_id = version >= TOPIC_ID_VERSION
     for topic in request.topics:
-        topic_image = broker.state.image.topics.get(topic.name)
+        name = broker.state.image.topic_names.get(topic.topic_id, "") if by_id else topic.name
+        topic_image = broker.state.image.topics.get(name)
         parts: list[TxnOffsetCommitResponsePartition] = []
-        response.topics.append(TxnOffsetCommitResponseTopic(name=topic.name, partitions=parts))
+        response.topics.append(TxnOffsetCommitResponseTopic(topic.name, topic.topic_id, parts))
         for wanted in topic.partitions:
             index, metadata = wanted.partition_index, wanted.committed_metadata or ""
             part = TxnOffsetCommitResponsePartition(partition_index=index)
             parts.append(part)
-            if topic_image is None or index not in topic_image.partitions:
+            if topic_image is None and by_id:
+                part.error_code = ErrorCode.UNKNOWN_TOPIC_ID
+            elif topic_image is None or index not in topic_image.partitions:
                 part.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             elif java_length(metadata) > metadata_max_length:
                 part.error_code = ErrorCode.OFFSET_METADATA_TOO_LARGE
             else:
                 waiting.append(part)
-                entries[topic.name, index] = Committed(
+                entries[name, index] = Committed(
                     wanted.committed_offset, wanted.committed_leader_epoch, metadata, turn.wall_ms
                 )
 
@@ -95,11 +105,12 @@ def handle(broker: BrokerContext, call: Call, request: TxnOffsetCommitRequest, t
             request.group_id,
             request.member_id,
             request.group_instance_id,
-            request.generation_id,
+            request.generation_id_or_member_epoch,
             producer,
             entries,
             later,
             done,
+            has_exact_errors=by_id,
         )
 
     adds = version >= ADDING_VERSION

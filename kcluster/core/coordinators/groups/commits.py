@@ -83,15 +83,20 @@ def commit_in_transaction(
     entries: dict[TopicAndPartition, Committed],
     turn: Turn,
     done: Done,
+    *,
+    has_exact_errors: bool = False,
 ) -> None:
     """Add offsets to the transaction of a producer, and call `done` when the log has them.
 
     Producers need not name a member of the group (KIP-447). If they do, it must be in the current
-    generation (TXN-13). Raises ApiError otherwise."""
+    generation (TXN-13). Raises ApiError otherwise. `has_exact_errors` says that the producer knows
+    GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-1319)."""
     group = shard.find_any(group_id)
     if group is None:
         if generation >= 0:
-            raise ApiError(ErrorCode.ILLEGAL_GENERATION)
+            raise ApiError(
+                ErrorCode.GROUP_ID_NOT_FOUND if has_exact_errors else ErrorCode.ILLEGAL_GENERATION
+            )
         group = shard.group(group_id)
     try:
         if generation >= 0 or member_id or instance_id is not None:
@@ -101,7 +106,8 @@ def commit_in_transaction(
                 _check_consumer(shard, group, member_id, generation, entries, CONSUMER_VERSION)
         shard.commit_offsets(turn, group, entries, done, producer)
     except ApiError as error:
-        if error.code in _OLD_GENERATION:
+        is_known = has_exact_errors and error.code == ErrorCode.STALE_MEMBER_EPOCH
+        if error.code in _OLD_GENERATION and not is_known:
             raise ApiError(ErrorCode.ILLEGAL_GENERATION) from None
         raise
     finally:

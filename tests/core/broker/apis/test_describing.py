@@ -28,7 +28,7 @@ from tests.support.core.broker.apis.fake_broker import EMPTY, FakeBroker, FakeCa
 # --- ApiVersions ----------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("version", range(5))
+@pytest.mark.parametrize("version", range(6))
 def test_api_versions_lists_exactly_the_served_apis(version: int) -> None:
     request = ApiVersionsRequest(client_software_name="lib", client_software_version="1.0-rc.1")
     response = ask(api_versions, FakeBroker(), request, version)
@@ -45,11 +45,29 @@ def test_a_client_without_a_proper_software_name_is_refused(name: str) -> None:
     assert response.error_code == ErrorCode.INVALID_REQUEST
 
 
+@pytest.mark.parametrize(
+    ("cluster_id", "node_id", "error"),
+    [
+        ("cluster-of-three-brok1", 1, ErrorCode.NONE),
+        ("cluster-of-three-brok1", 2, ErrorCode.REBOOTSTRAP_REQUIRED),
+        ("another-cluster", 1, ErrorCode.REBOOTSTRAP_REQUIRED),
+        ("cluster-of-three-brok1", -1, ErrorCode.INVALID_REQUEST),
+        (None, 1, ErrorCode.INVALID_REQUEST),
+    ],
+)
+def test_a_client_that_expects_another_broker_is_told_so(
+    cluster_id: str | None, node_id: int, error: ErrorCode
+) -> None:
+    """KIP-1242."""
+    response = ask(api_versions, FakeBroker(), ApiVersionsRequest("a", "1", cluster_id, node_id), 5)
+    assert (response.error_code, bool(response.api_keys)) == (error, not error)
+
+
 def test_an_unknown_version_gets_a_response_with_the_supported_versions() -> None:
     response = api_versions.handle(FakeBroker(), FakeCall(18, 99), ApiVersionsRequest(), None)
     assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
     [only] = response.api_keys
-    assert (only.api_key, only.min_version, only.max_version) == (18, 0, 4)
+    assert (only.api_key, only.min_version, only.max_version) == (18, 0, 5)
 
 
 def test_the_features_epoch_is_never_negative() -> None:
