@@ -1,0 +1,139 @@
+"""The assignor `sticky`, which spreads the tasks of a streams group over its members.
+
+A task stays with a member that has its state, as long as that member has less than an even share.
+All other tasks go to the members that have fewest. No process gets a task twice, because its
+members share one state directory. Based on KIP-1071 and Kafka's StickyTaskAssignor.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from heapq import heappop, heappush, heapreplace
+from typing import Final
+
+import msgspec
+
+STICKY: Final = "sticky"
+
+Task = tuple[str, int]
+"""The id of a subtopology, and a partition of its source topics."""
+Holders = dict[Task, list[str]]
+"""The members that have the state of each task. Those with the newest state come first."""
+
+
+class Tasks(msgspec.Struct, frozen=True):
+    """The tasks of one member."""
+
+    active: frozenset[Task] = frozenset()
+    standby: frozenset[Task] = frozenset()
+
+
+def assign(
+    processes: Mapping[str, str],
+    previous: Mapping[str, Tasks],
+    tasks: Mapping[str, int],
+    stateful: Collection[str],
+    standby_replicas: int,
+    offsets: Mapping[str, Mapping[Task, int]],
+) -> dict[str, Tasks]:
+    """The new target of each member.
+
+    `processes` has the process id of each member, `previous` its last target, and `offsets` the
+    changelog offsets of the states on its disk. `tasks` has the number of tasks of each
+    subtopology. Those of `stateful` ones get standby tasks, as far as there are processes."""
+    if not processes:
+        return {}
+    owners: Holders = {}
+    ranked = []
+    for member in sorted(processes):
+        had, on_disk = previous.get(member, Tasks()), offsets.get(member, {})
+        for task in had.active:
+            owners[task] = [member]
+        for task in had.standby.union(on_disk):
+            ranked.append((task not in had.standby, -on_disk.get(task, 0), member, task))
+    others: Holders = {}
+    for *_, member, task in sorted(ranked):
+        others.setdefault(task, []).append(member)
+    every = [(id, partition) for id in sorted(tasks) for partition in range(tasks[id])]
+    placement = Placement(processes)
+    active = placement.place(every, 1, (owners, others))
+    replicas = min(standby_replicas, len(set(processes.values())) - 1)
+    with_state = [(id, partition) for id, partition in every if id in stateful]
+    standby = placement.place(with_state, replicas, (owners, others))
+    return {id: Tasks(frozenset(active[id]), frozenset(standby[id])) for id in processes}
+
+
+class Placement:
+    """The tasks that the members have got so far."""
+
+    def __init__(self, processes: Mapping[str, str]) -> None:
+        self._processes = processes
+        self._loads = dict.fromkeys(sorted(processes), 0)
+        """The number of active and standby tasks of each member."""
+        self._taken: set[tuple[str, Task]] = set()
+        """The tasks that each process has."""
+        self._placed: dict[str, list[Task]] = {}
+        self._share = 0
+        """The even share of a member, rounded down."""
+        self._spare = 0
+        """How many more members may get one task more than `_share`."""
+
+    def place(
+        self, tasks: Sequence[Task], copies: int, preferred: Sequence[Holders]
+    ) -> dict[str, list[Task]]:
+        """Give each task to `copies` further processes, and return the new tasks of each member.
+        The members in `preferred` come first, in its order."""
+        loads = self._loads
+        self._placed = {member: [] for member in loads}
+        self._share, self._spare = divmod(sum(loads.values()) + len(tasks) * copies, len(loads))
+        self._spare -= sum(load > self._share for load in loads.values())
+        # A member that has too many tasks keeps those of the same partitions, which often belong
+        # to the same keys.
+        left = sorted(list(tasks) * copies, key=lambda task: task[::-1])
+        for holders in preferred:
+            left = [task for task in left if not self.keep(task, holders.get(task, ()))]
+        self._spread(sorted(left))
+        return self._placed
+
+    def keep(self, task: Task, holders: Sequence[str]) -> bool:
+        """Give a task to any of `holders` that has room (STR-5). Returns whether one has."""
+        most = self._share + (self._spare > 0)
+        able = [
+            member
+            for member in holders
+            if self._loads[member] < most and (self._processes[member], task) not in self._taken
+        ]
+        if able:
+            member = min(able, key=self._loads.__getitem__)
+            self._spare -= self._loads[member] == self._share
+            self._give(task, member)
+        return bool(able)
+
+    def _spread(self, tasks: Sequence[Task]) -> None:
+        """Give each task to the member with the fewest tasks whose process lacks it. Among equals,
+        the process with the fewest tasks per member wins."""
+        members: dict[str, list[tuple[int, str]]] = {}
+        totals = dict.fromkeys(self._processes.values(), 0)
+        for member, load in self._loads.items():
+            heappush(members.setdefault(self._processes[member], []), (load, member))
+            totals[self._processes[member]] += load
+
+        def rank(process: str) -> tuple[int, float, str]:
+            return members[process][0][0], totals[process] / len(members[process]), process
+
+        queue = sorted(map(rank, members))
+        for task in tasks:
+            seen = [heappop(queue)[-1]]
+            while (seen[-1], task) in self._taken:
+                seen.append(heappop(queue)[-1])
+            load, member = members[seen[-1]][0]
+            self._give(task, member)
+            heapreplace(members[seen[-1]], (load + 1, member))
+            totals[seen[-1]] += 1
+            for process in seen:
+                heappush(queue, rank(process))
+
+    def _give(self, task: Task, member: str) -> None:
+        self._loads[member] += 1
+        self._taken.add((self._processes[member], task))
+        self._placed[member].append(task)

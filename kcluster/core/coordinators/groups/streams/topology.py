@@ -1,0 +1,242 @@
+"""Derives the tasks and the internal topics of a streams group from its topology (KIP-1071).
+
+A subtopology has as many tasks as its largest input has partitions. Its changelog topics get that
+number too, and so do the repartition topics that it writes, unless the topology fixes their number
+or they are co-partitioned with other topics. The rules and the texts are those of Kafka's
+InternalTopicManager, RepartitionTopics and CopartitionedTopicsEnforcer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from heapq import heappop, heappush
+from typing import Final
+
+import msgspec
+
+from kcluster.basics.limits import LIMITS
+from kcluster.core.metadata.topic_names import topic_name_problem
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.wire.messages.create_topics import CreatableTopic, CreatableTopicConfig
+from kcluster.wire.messages.streams_group_heartbeat import (
+    Status,
+    StatusCode,
+    Subtopology,
+    TopicInfo,
+)
+
+MOST_TASKS: Final = LIMITS.cluster_partitions
+"""Each task of Kafka Streams has a partition of its own, so no application has more."""
+UNKNOWN_COUNTS: Final = "Failed to compute number of partitions for all repartition topics"
+
+
+class ConfiguredTopology(msgspec.Struct, frozen=True):
+    """What follows from a topology and the topics that exist."""
+
+    tasks: dict[str, int] = {}
+    """The number of tasks of each subtopology; empty unless the source topics exist and fit."""
+    stateful: frozenset[str] = frozenset()
+    """The subtopologies that have changelog topics."""
+    partitions: dict[str, int] = {}
+    """The number of partitions of each internal topic."""
+    missing: list[CreatableTopic] = []
+    """The internal topics that have to be created."""
+    status: Status | None = None
+    """Why the tasks cannot be assigned yet; None when they can."""
+
+
+class _MispartitionedError(Exception):
+    """The partition counts of topics do not fit together."""
+
+
+def required_topics(subtopologies: Sequence[Subtopology]) -> frozenset[str]:
+    """The source topics and the internal topics."""
+    sources = frozenset(name for each in subtopologies for name in each.source_topics)
+    return sources.union(_internal(subtopologies))
+
+
+def check(subtopologies: Sequence[Subtopology]) -> None:
+    """Raises ApiError with STREAMS_INVALID_TOPOLOGY if no topics can make the topology work."""
+    if len({each.subtopology_id for each in subtopologies}) < len(subtopologies):
+        raise _invalid("Two subtopologies have the same id.")
+    for each in subtopologies:
+        if not _inputs(each):
+            raise _invalid(f"No source topics found for subtopology {each.subtopology_id}")
+        for topic in each.state_changelog_topics:
+            if topic.partitions:
+                raise _invalid(
+                    f"Changelog topic {topic.name} must have an undefined partition count, "
+                    f"but it is set to {topic.partitions}."
+                )
+        for topic in (*each.repartition_source_topics, *each.state_changelog_topics):
+            if problem := topic_name_problem(topic.name):
+                raise _invalid(problem)
+            if topic.partitions < 0:
+                raise _invalid(f"Topic {topic.name} cannot have {topic.partitions} partitions.")
+        _copartitioned(each)
+    _repartition_counts(subtopologies, dict.fromkeys(required_topics(subtopologies), 1))
+
+
+def configure(
+    subtopologies: Sequence[Subtopology], counts: Mapping[str, int]
+) -> ConfiguredTopology:
+    """Configure a topology that has passed `check`. `counts` has the number of partitions of each
+    required topic that exists."""
+    absent = {name for each in subtopologies for name in each.source_topics if name not in counts}
+    if absent:
+        text = f"Source topics {_summary(absent)} are missing."
+        return ConfiguredTopology(status=Status(StatusCode.MISSING_SOURCE_TOPICS, text))
+    try:
+        tasks, partitions = _decide(subtopologies, counts)
+    except _MispartitionedError as error:
+        text = str(error)
+        return ConfiguredTopology(status=Status(StatusCode.INCORRECTLY_PARTITIONED_TOPICS, text))
+    missing = [
+        CreatableTopic(
+            name,
+            partitions[name],
+            topic.replication_factor or -1,
+            configs=[CreatableTopicConfig(each.key, each.value) for each in topic.topic_configs],
+        )
+        for name, topic in sorted(_internal(subtopologies).items())
+        if name not in counts
+    ]
+    text = f"Internal topics are missing: {_summary(topic.name for topic in missing)}"
+    stateful = frozenset(s.subtopology_id for s in subtopologies if s.state_changelog_topics)
+    status = Status(StatusCode.MISSING_INTERNAL_TOPICS, text) if missing else None
+    return ConfiguredTopology(tasks, stateful, partitions, missing, status)
+
+
+def _decide(
+    subtopologies: Sequence[Subtopology], counts: Mapping[str, int]
+) -> tuple[dict[str, int], dict[str, int]]:
+    """The number of tasks of each subtopology, and of partitions of each internal topic."""
+    decided = _repartition_counts(subtopologies, counts)
+    fixed = _fixed(subtopologies)
+    fixed_counts = {counts.get(name, count) for name, count in fixed.items()}
+    for each in _in_order(subtopologies):
+        for names in _copartitioned(each):
+            group = {name: counts.get(name) or decided[name] for name in names}
+            external = {name: count for name, count in group.items() if name not in decided}
+            # Without an external topic, Kafka follows the fixed topics of the whole topology, even
+            # if they are not in this group.
+            wanted = set(external.values()) or fixed_counts or {max(group.values())}
+            if len(wanted) > 1:
+                listed = ", ".join(f"{name}={n}" for name, n in (external or group).items())
+                raise _MispartitionedError(
+                    f"Following topics do not have the same number of partitions: [{{{listed}}}]"
+                )
+            [count] = wanted
+            for name in names:
+                if name in fixed and group[name] != count:
+                    raise _MispartitionedError(
+                        f"Number of partitions [{group[name]}] of repartition topic [{name}] "
+                        f"doesn't match number of partitions [{count}] of the source topic."
+                    )
+                if name in decided:
+                    decided[name] = count
+    tasks = {}
+    for each in _in_order(subtopologies):
+        count = max(counts.get(name) or decided[name] for name in _inputs(each))
+        tasks[each.subtopology_id] = count
+        decided.update((topic.name, count) for topic in each.state_changelog_topics)
+    partitions = {name: fixed.get(name) or decided[name] for name in _internal(subtopologies)}
+    for name, count in sorted(partitions.items()):
+        if counts.get(name, count) != count:
+            raise _MispartitionedError(
+                f"Existing topic {name} has different number of partitions: "
+                f"expected {count}, found {counts[name]}"
+            )
+    if sum(tasks.values()) > MOST_TASKS:
+        raise _MispartitionedError(f"The topology has more than {MOST_TASKS} tasks.")
+    return tasks, partitions
+
+
+def _repartition_counts(
+    subtopologies: Sequence[Subtopology], counts: Mapping[str, int]
+) -> dict[str, int]:
+    """The number of partitions of each repartition topic, before co-partitioning.
+
+    Kafka goes through the subtopologies in rounds, and decides as soon as any input of one is
+    known. A queue gives the same order without visiting a subtopology twice."""
+    ordered, decided = _in_order(subtopologies), _fixed(subtopologies)
+    readers: dict[str, list[int]] = {}
+    queue = []
+    for place, each in enumerate(ordered):
+        for topic in each.repartition_source_topics:
+            readers.setdefault(topic.name, []).append(place)
+        if each.source_topics or any(name in decided for name in _inputs(each)):
+            queue.append((0, place))
+    waiting = dict(enumerate(ordered))
+    while queue:
+        round, place = heappop(queue)
+        if (writer := waiting.pop(place, None)) is None:
+            continue
+        count = max(
+            [counts[name] for name in writer.source_topics]
+            + [decided.get(topic.name, 0) for topic in writer.repartition_source_topics]
+        )
+        for name in writer.repartition_sink_topics:
+            if name not in decided:
+                decided[name] = count
+                for reader in readers.get(name, ()):
+                    heappush(queue, (round + (reader < place), reader))
+    if any(name not in decided for each in ordered for name in each.repartition_sink_topics):
+        raise _invalid(
+            f"{UNKNOWN_COUNTS}. There may be loops in the topology that cannot be resolved."
+        )
+    if readers.keys() - decided.keys():
+        raise _invalid(
+            f"{UNKNOWN_COUNTS}, because a repartition source topic is never used as a sink topic."
+        )
+    return {name: decided[name] for name in readers}
+
+
+def _copartitioned(subtopology: Subtopology) -> list[list[str]]:
+    """The sorted names of the topics in each co-partition group that has any."""
+    repartitioned = [topic.name for topic in subtopology.repartition_source_topics]
+    groups = []
+    for group in subtopology.copartition_groups:
+        named = [(subtopology.source_topics, index) for index in group.source_topics]
+        named += [(repartitioned, index) for index in group.repartition_source_topics]
+        if not all(0 <= index < len(names) for names, index in named):
+            raise _invalid(
+                f"A copartition group of subtopology {subtopology.subtopology_id} refers to a "
+                "topic that the subtopology does not have."
+            )
+        if named:
+            groups.append(sorted({names[index] for names, index in named}))
+    return groups
+
+
+def _in_order(subtopologies: Sequence[Subtopology]) -> list[Subtopology]:
+    """Kafka Streams numbers its subtopologies, but sends them in any order."""
+    return sorted(subtopologies, key=lambda each: (len(each.subtopology_id), each.subtopology_id))
+
+
+def _inputs(subtopology: Subtopology) -> list[str]:
+    return subtopology.source_topics + [each.name for each in subtopology.repartition_source_topics]
+
+
+def _internal(subtopologies: Sequence[Subtopology]) -> dict[str, TopicInfo]:
+    return {
+        topic.name: topic
+        for each in subtopologies
+        for topic in (*each.repartition_source_topics, *each.state_changelog_topics)
+    }
+
+
+def _fixed(subtopologies: Sequence[Subtopology]) -> dict[str, int]:
+    """The repartition topics whose number of partitions the topology gives."""
+    topics = (topic for each in subtopologies for topic in each.repartition_source_topics)
+    return {topic.name: topic.partitions for topic in topics if topic.partitions}
+
+
+def _summary(names: Iterable[str]) -> str:
+    ordered = sorted(names)
+    rest = f" and {len(ordered) - 3} additional topics" if len(ordered) > 3 else ""
+    return ", ".join(ordered[:3]) + rest
+
+
+def _invalid(text: str) -> ApiError:
+    return ApiError(ErrorCode.STREAMS_INVALID_TOPOLOGY, text)
