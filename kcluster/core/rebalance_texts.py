@@ -75,6 +75,16 @@ def return_text(cause: str, member: str) -> str:
     return RETURNS.get(cause, "not accepted by {}").format(member)
 
 
+def letters_text(trace: t.DeadLettersWritten) -> str:
+    """Where archived records of a share group went."""
+    what = offsets_text(trace.first_offset, trace.last_offset)
+    if trace.failure:
+        return f"{what} not written to {trace.to_topic or 'a topic'}: {trace.failure}"
+    last = trace.to_offset + trace.last_offset - trace.first_offset
+    where = f"{trace.to_topic}-{trace.to_partition} {offsets_text(trace.to_offset, last)}"
+    return f"{what} written to {where}"
+
+
 def member_text(trace: t.MemberChanged) -> str:
     what = MEMBER_CHANGES.get(trace.change, "changed").format(span_text(trace.waited_ms))
     if trace.change == t.MemberChange.SUBSCRIBED:

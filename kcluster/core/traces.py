@@ -492,6 +492,20 @@ class RecordsReturned(PartitionTrace, frozen=True):
     is_archived: bool
 
 
+class DeadLettersWritten(PartitionTrace, frozen=True):
+    """A share group has written archived records to its dead-letter topic, or has given that up
+    because of `failure`. When this is frequent, only some cases have a trace."""
+
+    group: str
+    first_offset: int
+    last_offset: int
+    to_topic: str
+    to_partition: int
+    to_offset: int
+    """That of the first letter. After a failure, this and the partition are -1."""
+    failure: str
+
+
 class TransactionTimedOut(Trace, frozen=True):
     """The transaction coordinator aborts a transaction that has lasted too long, and fences its
     producer."""
@@ -541,6 +555,7 @@ AnyTrace = (
     | TransactionTimedOut | ProducerFenced | ClockAdvanced | PartitionsAdded | ReadingBegun
     | TransactionCommitted | TransactionAborted | TransactionsEnded | SignInFailed | Denied
     | MemberChanged | PartitionsMoved | GroupSettled | ShareGroupChanged | RecordsReturned
+    | DeadLettersWritten
 )  # fmt: skip
 """All trace classes, for decoding."""
 

@@ -15,7 +15,7 @@ import msgspec
 
 from kcluster.basics.model import counted, printable
 from kcluster.core import traces as t
-from kcluster.core.rebalance_texts import offsets_text, return_text
+from kcluster.core.rebalance_texts import letters_text, offsets_text, return_text
 from kcluster.observe.event_traces import trace_of
 from kcluster.wire.bus.events import ClusterEvent
 
@@ -40,6 +40,12 @@ class Delivery(msgspec.Struct, frozen=True):
     """A value of `traces.Returned`."""
 
 
+class DeadLetters(t.DeadLettersWritten, frozen=True, tag=False):
+    """Where archived records went."""
+
+    at_ms: int
+
+
 class ReturnedRecords(msgspec.Struct, frozen=True):
     """Consecutive records that were not accepted in the same deliveries."""
 
@@ -52,6 +58,7 @@ class ReturnedRecords(msgspec.Struct, frozen=True):
     is_archived: bool
     deliveries: list[Delivery]
     """The oldest comes first. Some are missing if very many records came back at their time."""
+    dead_letters: list[DeadLetters] = []
 
     @property
     def last(self) -> Delivery:
@@ -65,7 +72,13 @@ def returned_records(events: Iterable[ClusterEvent]) -> list[ReturnedRecords]:
     recent: defaultdict[tuple[str, str, int], deque[tuple[int, ReturnedRecords]]]
     recent = defaultdict(lambda: deque(maxlen=SEARCHED))
     for event in events:
-        if event.type != TYPE or not isinstance(now := trace_of(event), t.RecordsReturned):
+        now = trace_of(event) if event.type == TYPE else None
+        if isinstance(now, t.DeadLettersWritten):
+            for _, each in recent[now.group, now.topic, now.partition]:
+                if each.is_archived and each.first_offset <= now.first_offset <= each.last_offset:
+                    each.dead_letters.extend(dead_letters([event]))
+                    break
+        if not isinstance(now, t.RecordsReturned):
             continue
         earlier = recent[now.group, now.topic, now.partition]
         deliveries = [Delivery(event.at_ms, now.delivery_count, now.member, now.cause)]
@@ -84,6 +97,15 @@ def returned_records(events: Iterable[ClusterEvent]) -> list[ReturnedRecords]:
     return sorted(ranges.values(), key=lambda each: (-each.last.count, -each.last.at_ms))
 
 
+def dead_letters(events: Iterable[ClusterEvent]) -> list[DeadLetters]:
+    """What these events say about dead letters, in their order."""
+    return [
+        DeadLetters(**msgspec.structs.asdict(trace), at_ms=event.at_ms)
+        for event in events
+        if isinstance(trace := trace_of(event), t.DeadLettersWritten)
+    ]
+
+
 def returned_lines(ranges: Sequence[ReturnedRecords]) -> Iterator[tuple[int | None, str, str]]:
     """(time, kind, text) of the lines about the first ranges. The kinds are those of
     `rebalances.Said`."""
@@ -96,6 +118,9 @@ def returned_lines(ranges: Sequence[ReturnedRecords]) -> Iterator[tuple[int | No
             kind = "late" if delivery.cause == t.Returned.LOCK_EXPIRED else "step"
             text = f"delivery {delivery.count}: {return_text(delivery.cause, delivery.member)}"
             yield delivery.at_ms, kind, printable(text)
+        for letters in each.dead_letters:
+            kind = "late" if letters.failure else "step"
+            yield letters.at_ms, kind, printable(letters_text(letters))
     if len(ranges) > SHOWN:
         more = counted(len(ranges) - SHOWN, "more range")
         yield None, "summary", f"and {more} of records; they are events of the type {TYPE}"

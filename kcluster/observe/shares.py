@@ -15,6 +15,7 @@ from kcluster.wire.bus.monitoring import DescribeShares, SharePartitionState, Sh
 
 ACQUIRED: Final = "acquired"
 AVAILABLE: Final = "available"
+ARCHIVING: Final = "archiving"
 
 InFlight = dict[TopicPartition, SharePartitionState]
 
@@ -52,7 +53,7 @@ def count(ranges: Iterable[ShareRange]) -> int:
 
 def unfinished(state: SharePartitionState) -> list[ShareRange]:
     """The ranges that are neither accepted nor archived."""
-    return [each for each in state.ranges if each.state in (ACQUIRED, AVAILABLE)]
+    return [each for each in state.ranges if each.state in (ACQUIRED, AVAILABLE, ARCHIVING)]
 
 
 def holder(held: ShareRange) -> str:
@@ -75,7 +76,13 @@ def repeated_text(states: Iterable[SharePartitionState]) -> str:
     if worst.state == ACQUIRED:
         lock = f"whose lock ends in {span_text(worst.lock_left_ms)}"
         return f"{what}: delivery {count_text} is with {holder(worst)}, {lock}"
-    return f"{what}: not accepted in delivery {count_text}, and waiting for the next one"
+    awaited = letter_text(state) if worst.state == ARCHIVING else "the next one"
+    return f"{what}: not accepted in delivery {count_text}, and waiting for {awaited}"
+
+
+def letter_text(state: SharePartitionState) -> str:
+    """What archiving records wait for."""
+    return f"the write to {state.dead_letter_topic or 'the dead-letter topic'}"
 
 
 def full_text(states: Iterable[SharePartitionState]) -> str:

@@ -120,7 +120,8 @@ def describe(
     """Show committed offsets, lag and members of groups.
 
     A share group has start offsets in place of committed ones. In a cluster of this machine, its
-    records in flight are shown too: how often each was delivered, and who holds its lock.
+    records in flight are shown too: how often each was delivered, and who holds its lock. So are
+    the last records that went to its dead-letter topic.
 
     The table has at most 10 ranges of such records for each partition, and -o wide has all. The
     members of a group that is no classic, consumer, share or streams group are not known.
@@ -144,6 +145,9 @@ def describe(
             if fields["type"] == SHARE:
                 states = in_flight.get(fields["group"])
                 fields["in_flight"] = None if states is None else list(states.values())
+                if states is not None:
+                    letters = share_group.dead_letters(cluster, fields["group"], states)
+                    fields["dead_letters"] = letters
         output.json({"schema": SCHEMA, "groups": groups})
         return
     columns = ["TOPIC", "PARTITION", "COMMITTED", "LOG END", "LAG", "MEMBER", "HOST", "CLIENT"]
@@ -153,7 +157,9 @@ def describe(
         output.data(_headline(group))
         if group.partitions and group.type == SHARE:
             is_wide = output_format is Format.WIDE
-            share_group.print_partitions(group, in_flight.get(group.group), is_wide=is_wide)
+            states = in_flight.get(group.group)
+            share_group.print_partitions(group, states, is_wide=is_wide)
+            share_group.print_dead_letters(cluster, group.group, states or {}, is_wide=is_wide)
         elif group.partitions:
             rows = [
                 [p.topic, p.partition, p.committed, p.log_end, p.lag, p.member, p.host or None,

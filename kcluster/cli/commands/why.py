@@ -69,7 +69,7 @@ def why(
     the group epoch.
 
     For both, it prints the records that members of a share group did not accept, those with the
-    most deliveries first: who had them, and why they came back.
+    most deliveries first: who had them, why they came back, and where their dead letters are.
 
     The changes come from the stored events, so the cluster does not have to run.
 

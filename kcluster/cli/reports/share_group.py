@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import TopicPartition, counted, first_names, member_name
 from kcluster.cli.framework import output
 from kcluster.client_core.results import Group
-from kcluster.core.rebalance_texts import range_text, span_text
+from kcluster.core.rebalance_texts import letters_text, range_text, span_text
 from kcluster.observe import shares
+from kcluster.observe.local_time import clock
 from kcluster.observe.shares import InFlight
 from kcluster.supervisor_client.control import BusClient
-from kcluster.supervisor_client.find import connect
+from kcluster.supervisor_client.find import connect, locate
+
+if TYPE_CHECKING:
+    from kcluster.observe.redeliveries import DeadLetters
 
 RANGES_SHOWN: Final = 10
 """How many ranges of each partition are printed, unless the output is wide."""
@@ -21,6 +25,32 @@ def in_flight(cluster: str, group: str | None = None) -> dict[str, InFlight]:
     """The records in flight in a running cluster of this machine, by the name of the group."""
     with connect(cluster) as control, BusClient() as servers:
         return shares.in_flight(control, servers, group)
+
+
+def dead_letters(cluster: str, group: str, states: InFlight) -> list[DeadLetters]:
+    """Where the archived records of a group went, as far as the journal knows, the oldest first.
+    The journal is read only for a group that has a dead-letter topic."""
+    if not any(each.dead_letter_topic for each in states.values()):
+        return []
+    from kcluster.observe import rebalances, redeliveries
+    from kcluster.processes.datadir.journal import read_events
+
+    events = read_events(locate(cluster) / "logs")
+    return redeliveries.dead_letters(each for each in events if rebalances.is_about(each, group))
+
+
+def print_dead_letters(cluster: str, group: str, states: InFlight, *, is_wide: bool) -> None:
+    topic = max((each.dead_letter_topic for each in states.values()), default="")
+    if not topic:
+        return
+    output.data("")
+    output.line(f"dead-letter topic: {topic}")
+    letters = dead_letters(cluster, group, states)
+    shown = letters if is_wide else letters[-RANGES_SHOWN:]
+    for each in shown:
+        output.line(f"{clock(each.at_ms)}  {each.topic}-{each.partition} {letters_text(each)}")
+    if left_out := len(letters) - len(shown):
+        output.note(f"and {counted(left_out, 'earlier range')}; -o wide shows all")
 
 
 def print_partitions(group: Group, states: InFlight | None, *, is_wide: bool) -> None:

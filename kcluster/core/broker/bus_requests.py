@@ -3,9 +3,10 @@
     BusRequests.send --KafkaRequest--> Admission --> handler of the API
               done <-----KafkaResponse-------------------- response
 
-The transaction coordinator sends WriteTxnMarkers in this way to the leaders of partitions. A broker
-also sends such requests to itself, so there is one way for all leaders. Commands for the
-share coordinator have a message of their own, and wait for their response in the same way.
+The transaction coordinator sends WriteTxnMarkers in this way to the leaders of partitions. Dead
+letters of share groups go there with Produce. A broker also sends such requests to itself, so there
+is one way for all leaders. Commands for the share coordinator have a message of their own, and wait
+for their response in the same way.
 
 Messages may be lost, so a request without a response ends after `RESPONSE_MS`, or when the broker's
 process has ended. The sender may then repeat it. When it has got a response, no earlier request may
@@ -57,7 +58,14 @@ class BusRequests:
         """By correlation id."""
         self._next_number = state.first_number
 
-    def send(self, turn: Turn, broker_id: int, request: Message, done: OnResponse) -> None:
+    def send(
+        self,
+        turn: Turn,
+        broker_id: int,
+        request: Message,
+        done: OnResponse,
+        wait_ms: int = RESPONSE_MS,
+    ) -> None:
         """Send a request to a broker, in the highest version. `done` is called once, in a later
         turn."""
         api = api_of(request)
@@ -70,16 +78,16 @@ class BusRequests:
                 _, position = parse_response_header(frame, api.key, version)
                 done(later, decode(api.response, frame, version, position))
 
-        number, correlation = self._wait(turn, broker_id, decoded)
+        number, correlation = self._wait(turn, broker_id, decoded, wait_ms)
         parts = request_frame(request, version, correlation, None)
         turn.send(broker_id, bus.KafkaRequest(number), [b"".join(parts)[SIZE.size :]])
 
     def send_commands(self, turn: Turn, broker_id: int, commands: bytes, done: OnPayload) -> None:
         """Like `send`, for the encoded commands of `wire/bus/share_commands.py`."""
-        _, correlation = self._wait(turn, broker_id, done)
+        _, correlation = self._wait(turn, broker_id, done, RESPONSE_MS)
         turn.send(broker_id, bus.ShareRequest(correlation), [commands])
 
-    def _wait(self, turn: Turn, broker_id: int, done: OnPayload) -> tuple[int, int]:
+    def _wait(self, turn: Turn, broker_id: int, done: OnPayload, wait_ms: int) -> tuple[int, int]:
         """Wait for the response to the next request. Returns its number and correlation id."""
         number = self._next_number
         self._next_number += 1
@@ -87,8 +95,7 @@ class BusRequests:
         # must not be taken for one to this incarnation.
         correlation = (self._state.incarnation & 0x7FF) << 20 | number & 0xFFFFF
         waiting = self._open[correlation] = OpenBusRequest(self, correlation, broker_id, done)
-        wait_ms = 1 if self._peers.is_dead(broker_id) else RESPONSE_MS
-        self._deadlines.add(turn, wait_ms, waiting)
+        self._deadlines.add(turn, 1 if self._peers.is_dead(broker_id) else wait_ms, waiting)
         return number, correlation
 
     def responded(

@@ -82,13 +82,11 @@ class BrokerContext(msgspec.Struct, eq=False, dict=True):
     def shares(self) -> Shares:
         if self.used_shares is None:
             from kcluster.core.broker.shares.shares import Shares  # noqa: PLC0415 - see above
-            from kcluster.core.broker.shares.state_topic import StateTopic  # noqa: PLC0415
 
-            state, pending_work, deadlines = self.state, self.pending_work, self.deadlines
-            states = StateTopic(
-                state, pending_work, self.forwards, self.peers, deadlines, self.bus_requests
-            )
-            self.used_shares = Shares(state, pending_work, deadlines, self.groups.sessions, states)
+            self.used_shares = Shares(
+                self.state, self.pending_work, self.deadlines, self.groups.sessions,
+                self.forwards, self.peers, self.bus_requests,
+            )  # fmt: skip
         return self.used_shares
 
     @functools.cached_property

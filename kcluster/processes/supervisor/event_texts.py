@@ -14,6 +14,7 @@ from collections.abc import Callable, Sequence
 from kcluster.basics.model import COORDINATOR, NO_LEADER, SUPERVISOR, counted, printable, time_text
 from kcluster.core import traces as t
 from kcluster.core.rebalance_texts import (
+    letters_text,
     member_text,
     move_text,
     offsets_text,
@@ -246,6 +247,8 @@ def describe(trace: t.Trace) -> tuple[str, str] | None:
             what = f"{offsets_text(first, last)} {'archived' if is_archived else 'came back'}"
             why = return_text(cause, member)
             return "share", f"{group}: {what} after delivery {count} of {limit}: {why}"
+        case t.DeadLettersWritten(_, _, group):
+            return "share", f"{group}: archived {letters_text(trace)}"
         case t.GroupDeleted(group):
             return "group", f"{group} deleted"
         case t.OffsetsExpired(group, count):

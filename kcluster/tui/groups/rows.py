@@ -286,7 +286,10 @@ def _shared_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
     deliveries = f"delivery {records.delivery_count} of {limit}"
     text.add(deliveries, "warn" if records.delivery_count > is_held else "")
     if not is_held:
-        return text.add(" has ended; waits for a member", "dim").line()
+        awaited = "a member"
+        if records.state == shares.ARCHIVING:
+            awaited = clean(shares.letter_text(group.in_flight[row.tp]))
+        return text.add(f" has ended; waits for {awaited}", "dim").line()
     lock = span_text(records.lock_left_ms)
     return text.add(f"  lock {lock:>6}  held by {clean(shares.holder(records))}").line()
 

@@ -22,7 +22,7 @@ FOLDED = frozenset(
     {"isr", "election", "reassign", "role", "log", "segment", "retention", "compaction"}
 )
 
-FOLDED_EVENTS = frozenset({"GroupsLoaded", "RecordsReturned"})
+FOLDED_EVENTS = frozenset({"GroupsLoaded", "RecordsReturned", "DeadLettersWritten"})
 """Further events that share a line, although others of their type do not."""
 
 COMMAND = "command"

@@ -210,7 +210,8 @@ class ShareRange(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     first_offset: int
     last_offset: int
     state: str
-    """available, acquired, acknowledged or archived."""
+    """available, acquired, acknowledged, archiving (until the dead letter is written) or
+    archived."""
     delivery_count: int
     """How often they were delivered. For acquired records, this includes the present delivery."""
     member_id: str = ""
@@ -233,6 +234,8 @@ class SharePartitionState(msgspec.Struct, frozen=True):
     is_live: bool
     """True for the state in the partition's leader, which has it while members read the partition.
     False for the state that the share coordinator has stored, in which no record is acquired."""
+    dead_letter_topic: str = ""
+    """Empty when the group has none."""
 
 
 class Shares(msgspec.Struct, frozen=True, tag=True):

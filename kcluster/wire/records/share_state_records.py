@@ -33,6 +33,8 @@ class DeliveryState(enum.IntEnum):
     ACQUIRED = 1
     """A member holds the lock of the record. This state is never stored."""
     ACKNOWLEDGED = 2
+    ARCHIVING = 3
+    """The record is archived when its dead letter has been written (KIP-1191)."""
     ARCHIVED = 4
     """The record was not accepted, and is not delivered again."""
 

@@ -10,6 +10,8 @@ data partition, locks each record for one member at a time. Begin with `partitio
     partition                   one share-partition: locks, acknowledgements, and storing them
     selection                   chooses the records for a fetch from the log
     in_flight                   the states and delivery counts of records, as ranges
+    dead_letters                writes to the dead-letter topic of a group (KIP-1191)
+    dead_letter_batch           the records that such a topic gets
     status                      tells commands and the TUI which records are in flight
     state_topic                 reaches the share coordinator, and opens its shards
 

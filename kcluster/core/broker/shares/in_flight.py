@@ -24,7 +24,7 @@ from kcluster.wire.records.share_state_records import DeliveryState, StateBatch
 if TYPE_CHECKING:
     from kcluster.core.turn import Turn
 
-AVAILABLE, ACQUIRED, ACKNOWLEDGED, ARCHIVED = DeliveryState
+AVAILABLE, ACQUIRED, ACKNOWLEDGED, ARCHIVING, ARCHIVED = DeliveryState
 FINAL: Final = (ACKNOWLEDGED, ARCHIVED)
 
 _FIRST: Final = attrgetter("first")
@@ -65,6 +65,19 @@ class Range(msgspec.Struct):
     whole: int = 0
     """The length of the longest range of delivered records from which this one was split off. It is
     not stored."""
+    is_rejected: bool | None = None
+    """Why archiving records need a dead letter. It is not stored, so a new leader has None."""
+    since: int = 0
+    """The moment at which the records have become archiving; 0 if they were read as such."""
+
+
+class Archiving(NamedTuple):
+    """Consecutive records that need the same dead letter, but for the offset."""
+
+    first: int
+    end: int
+    deliveries: int
+    is_rejected: bool
 
 
 class Free(NamedTuple):
@@ -111,6 +124,18 @@ class InFlight:
         if self.end < upto:
             yield Free(self.end, upto, 0)
 
+    def archiving(self, before: int, delivery_limit: int) -> list[Archiving]:
+        """The records that have become archiving before this moment. Where the cause is not known,
+        the delivery count decides, as in Kafka's `SharePartition.maybeResumeDlqArchiving`."""
+        return [
+            Archiving(
+                each.first, each.end, each.count,
+                each.count < delivery_limit if each.is_rejected is None else each.is_rejected,
+            )
+            for each in self.ranges
+            if each.state is ARCHIVING and each.since < before
+        ]  # fmt: skip
+
     def is_held(self, first: int, end: int, holder: Holder) -> bool:
         """Whether this member has acquired all these records, as far as they are in flight."""
         if end > self.end:
@@ -142,14 +167,15 @@ class InFlight:
         return index + 1
 
     def tidy(self) -> None:
-        """Move the start past final records, and join equal ranges."""
+        """Move the start past final records, and join equal ranges. Archiving ones stay apart,
+        because each has its own cause and moment."""
         joined: list[Range] = []
         for each in self.ranges:
             if not joined:
                 if each.state in FINAL:
                     self.start = each.end
                     continue
-            else:
+            elif each.state is not ARCHIVING:
                 last = joined[-1]
                 if last.state is each.state and last.count == each.count and last.lock is each.lock:
                     last.end, last.whole = each.end, max(last.whole, each.whole)

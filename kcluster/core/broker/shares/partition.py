@@ -5,6 +5,10 @@
         |                   |                                ^
         `--- release, the lock expires, the session ends ----' after the last permitted delivery
 
+In a group with a dead-letter topic, a record that is rejected or has had its last delivery is first
+*archiving*. When that is stored, the leader writes its dead letter, and then archives it. So a new
+leader finds the records whose letters may be missing, and writes them (SHR-13).
+
 A change applies in memory at once, and is never taken back. The whole state is then sent to the
 share coordinator, again until that has stored it. An acknowledgement gets a response after that.
 
@@ -13,7 +17,7 @@ responding to a read or a write. A leader that has been replaced without knowing
 was reset, therefore delivers nothing (SHR-2, SHR-8). Usually this costs nothing, because the fetch
 carries acknowledgements, which are stored anyway.
 
-Based on KIP-932, KIP-1222 and Kafka's SharePartition.
+Based on KIP-932, KIP-1191, KIP-1222 and Kafka's SharePartition.
 """
 
 from __future__ import annotations
@@ -30,8 +34,10 @@ from kcluster.core.broker.shares.in_flight import (
     ACKNOWLEDGED,
     ACQUIRED,
     ARCHIVED,
+    ARCHIVING,
     AVAILABLE,
     FINAL,
+    Archiving,
     Free,
     Holder,
     InFlight,
@@ -63,6 +69,20 @@ DOUBT_MS: Final = 30_000
 Its group may have been reset while a member was away and kept its session."""
 
 
+class Letters(msgspec.Struct, eq=False):
+    """The dead letters that a share-partition waits for."""
+
+    group: str
+    replica: Replica
+    runs: list[Archiving]
+    done: Callable[[Sequence[Archiving]], None] | None
+    """Called once, with the first of the runs: their letters are written or given up. None when the
+    share-partition no longer waits."""
+    topic: str = ""
+    """The dead-letter topic at the last attempt."""
+    failures: int = 0
+
+
 class Context(msgspec.Struct):
     """What all share-partitions of a broker use."""
 
@@ -76,6 +96,9 @@ class Context(msgspec.Struct):
     settings_of: Callable[[str], ShareSettings]
     unused: Callable[[SharePartition], None]
     """Called when a share-partition has nothing that is not stored, and no member reads it."""
+    has_dead_letters: Callable[[str], bool]
+    """Whether the records that a group archives get dead letters."""
+    write_letters: Callable[[Letters], None]
     moments: Iterator[int] = msgspec.field(default_factory=lambda: itertools.count(1))
     """Rising numbers, which order the requests and changes also within one turn."""
     traced: tuple[EventRateLimit, EventRateLimit] = msgspec.field(
@@ -131,6 +154,7 @@ class SharePartition:
         """A command has to be sent after this moment."""
         self._commits: list[tuple[int, CommitTimeout]] = []
         """The acknowledgements that wait until the change of their moment is stored."""
+        self._letters: Letters | None = None
 
     @property
     def settings(self) -> ShareSettings:
@@ -149,7 +173,7 @@ class SharePartition:
 
     def _end_if_unused(self) -> None:
         is_stored = self._changed <= self._confirmed and not self._is_asking
-        if is_stored and not self.readers and not self._locks():
+        if is_stored and not self.readers and not self._locks() and self._letters is None:
             self.is_closed = True
             self._context.unused(self)
 
@@ -162,7 +186,9 @@ class SharePartition:
         """Drop the state in memory. Acknowledgements that are not stored yet get this error."""
         for lock in self._locks():
             self._stop(lock)
-        self._snapshot = self.flight = None
+        if self._letters is not None:
+            self._letters.done = None
+        self._snapshot = self.flight = self._letters = None
         self._changed = self._confirmed = 0
         self._respond_to_commits(turn, next(self._context.moments), error)
         self._wake()
@@ -251,7 +277,7 @@ class SharePartition:
         return Delivery(acquired, spans, found.records, found.size)
 
     def _archive(self, offsets: Sequence[tuple[int, int]]) -> None:
-        """Archive available records that cannot be delivered."""
+        """Archive records that no member holds."""
         assert self.flight is not None
         for first, end in offsets:
             for each in self.flight.within(first, end):
@@ -320,6 +346,9 @@ class SharePartition:
         holder, limit = held.lock.holder, self.settings.delivery_limit
         is_archived = cause == Returned.REJECTED or held.count >= limit
         self._unlock(held, ARCHIVED if is_archived else AVAILABLE)
+        if is_archived and self._context.has_dead_letters(self.key.group):
+            held.state, held.since = ARCHIVING, next(self._context.moments)
+            held.is_rejected = cause == Returned.REJECTED
         if self._context.traced[is_archived].allows(turn.now_ms):
             member = traces.clipped(member_name(holder.member_id, holder.client_id, None))
             turn.trace(
@@ -336,6 +365,21 @@ class SharePartition:
         lock.records -= held.end - held.first
         if not lock.records:
             self._stop(lock)
+
+    # --- dead letters ---------------------------------------------------------------------
+
+    def _write_letters(self) -> None:
+        """Begin to write the letters of the records that are stored as archiving. Only one batch is
+        under way at a time, so a new leader repeats few letters."""
+        if self.flight is None or self._letters is not None:
+            return
+        if runs := self.flight.archiving(self._confirmed, self.settings.delivery_limit):
+            self._letters = Letters(self.key.group, self.replica, runs, self._letters_ended)
+            self._context.write_letters(self._letters)
+
+    def _letters_ended(self, runs: Sequence[Archiving]) -> None:
+        self._letters = None
+        self._archive([(run.first, run.end) for run in runs])
 
     # --- the share coordinator ------------------------------------------------------------
 
@@ -391,6 +435,7 @@ class SharePartition:
                 self._load(result.snapshot)
             self._confirmed, self._confirmed_ms = moment, turn.now_ms
             self._respond_to_commits(turn, moment, ErrorCode.NONE)
+            self._write_letters()
         elif error == ErrorCode.FENCED_LEADER_EPOCH:
             self.close(turn)
         elif error in (ErrorCode.FENCED_STATE_EPOCH, ErrorCode.GROUP_ID_NOT_FOUND):

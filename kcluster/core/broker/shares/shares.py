@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
@@ -23,8 +24,12 @@ from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.bus.share_commands import Command, Result, ShareKey
 
 if TYPE_CHECKING:
+    from kcluster.core.broker.bus_requests import BusRequests
     from kcluster.core.broker.connection import Connection
+    from kcluster.core.broker.forwards import Forwards
+    from kcluster.core.broker.peers import Peers
     from kcluster.core.broker.pending_work import PendingWork
+    from kcluster.core.broker.shares.dead_letters import DeadLetters
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.replication.replica import Replica
     from kcluster.core.turn import Turn
@@ -32,6 +37,9 @@ if TYPE_CHECKING:
 
 MEMBER_ID_MAX: Final = 36
 """The length of a UUID as text. Kafka refuses longer ids too."""
+
+DEAD_LETTERS_LEVEL: Final = 2
+"""The level of `share.version` from which groups have dead-letter topics (KIP-1191)."""
 
 IDLE_MS: Final = 60_000
 """A session on ZeroMQ ends when it has had no request for this time and the lock duration."""
@@ -46,14 +54,18 @@ class Shares:
         pending_work: PendingWork,
         deadlines: Deadlines,
         locks: Deadlines,
-        states: StateTopic,
+        forwards: Forwards,
+        peers: Peers,
+        bus_requests: BusRequests,
     ) -> None:
         self.state = state
-        self.states = states
+        self.states = StateTopic(state, pending_work, forwards, peers, deadlines, bus_requests)
+        self._ways = forwards, peers, bus_requests
         timeout_ms = state.settings.int("share.coordinator.write.timeout.ms")
         self.context = Context(
-            pending_work, states, deadlines, locks, timeout_ms, self.settings_of, self._drop
-        )
+            pending_work, self.states, deadlines, locks, timeout_ms, self.settings_of, self._drop,
+            self._has_dead_letters, lambda letters: self._dead_letters.write(letters),  # noqa: PLW0108 - imports late
+        )  # fmt: skip
         self.sessions: dict[tuple[str, str], Session] = {}
         """By group id and member id."""
         self._session_partitions = 0
@@ -90,6 +102,18 @@ class Shares:
         if not self.state.features.get(SHARE_VERSION):
             text = f"Share groups are turned off: the feature {SHARE_VERSION} has the level 0."
             raise ApiError(ErrorCode.UNSUPPORTED_VERSION, text)
+
+    # --- dead letters ---------------------------------------------------------------------
+
+    def _has_dead_letters(self, group_id: str) -> bool:
+        topic = self.settings_of(group_id).dead_letter_topic
+        return bool(topic) and self.state.features.get(SHARE_VERSION, 0) >= DEAD_LETTERS_LEVEL
+
+    @functools.cached_property
+    def _dead_letters(self) -> DeadLetters:
+        from kcluster.core.broker.shares.dead_letters import DeadLetters  # noqa: PLC0415 - few groups have any
+
+        return DeadLetters(self.state, self.context, *self._ways)
 
     # --- sessions -------------------------------------------------------------------------
 

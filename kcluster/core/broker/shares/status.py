@@ -35,7 +35,7 @@ def describe(
         described.append(
             SharePartitionState(
                 key.group, names[key.topic_id], key.partition, flight.start, ranges,
-                settings.delivery_limit, settings.lock_limit, is_live,
+                settings.delivery_limit, settings.lock_limit, is_live, settings.dead_letter_topic,
             )
         )  # fmt: skip
     return described

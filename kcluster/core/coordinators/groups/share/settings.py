@@ -7,7 +7,7 @@ from collections.abc import Mapping
 import msgspec
 
 from kcluster.config import Settings
-from kcluster.config.groups import GROUP_SETTINGS, reset_duration_ms
+from kcluster.config.groups import DEAD_LETTER_TOPIC, GROUP_SETTINGS, reset_duration_ms
 
 
 class ShareSettings(msgspec.Struct, frozen=True):
@@ -23,6 +23,9 @@ class ShareSettings(msgspec.Struct, frozen=True):
     """The duration of `share.auto.offset.reset=by_duration:...`."""
     is_read_committed: bool
     may_renew: bool
+    dead_letter_topic: str
+    """Empty when the group has none."""
+    copies_dead_letters: bool
 
 
 def settings_of(broker: Settings, own: Mapping[str, str]) -> ShareSettings:
@@ -53,4 +56,6 @@ def settings_of(broker: Settings, own: Mapping[str, str]) -> ShareSettings:
         begins_ago_ms=ago_ms,
         is_read_committed=text("share.isolation.level") == "read_committed",
         may_renew=text("share.renew.acknowledge.enable") == "true",
+        dead_letter_topic=own.get(DEAD_LETTER_TOPIC, ""),
+        copies_dead_letters=text("errors.deadletterqueue.copy.record.enable") == "true",
     )

@@ -1,0 +1,221 @@
+"""Writes dead letters to the topic that a share group has for them (KIP-1191).
+
+    write --> check the topic --> create it --> Produce with acks=all --> done
+                    ^                 |               |
+                    `---- a pause ----+---------------' no leader, or no response
+
+The promise is that of Kafka's ShareGroupDLQStateManager. A letter may be written twice, because the
+Produce request is not idempotent. When the topic cannot be used, refuses the batch, or has not
+responded to any attempt, the records are archived without a letter, so that the group goes on.
+
+A broker imports this file with the first record that needs a letter.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
+
+from kcluster.basics.limits import LIMITS
+from kcluster.basics.model import NO_LEADER, TopicId
+from kcluster.core import traces
+from kcluster.core.broker import leadership
+from kcluster.core.broker.shares import dead_letter_batch
+from kcluster.core.broker.topic_creation import create_topics
+from kcluster.core.event_rate_limit import EventRateLimit
+from kcluster.core.metadata.image import TOPIC_RESOURCE
+from kcluster.core.purgatory import Later
+from kcluster.errors import CorruptLogError, ErrorCode
+from kcluster.wire.messages import produce
+from kcluster.wire.messages.create_topics import (
+    CreatableTopic,
+    CreatableTopicConfig,
+    CreatableTopicResult,
+)
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.bus_requests import BusRequests
+    from kcluster.core.broker.forwards import Forwards
+    from kcluster.core.broker.peers import Peers
+    from kcluster.core.broker.shares.in_flight import Archiving
+    from kcluster.core.broker.shares.partition import Context, Letters
+    from kcluster.core.broker.state import BrokerState
+    from kcluster.core.turn import Turn
+
+ENABLED: Final = "errors.deadletterqueue.group.enable"
+AUTO_CREATE: Final = "errors.deadletterqueue.auto.create.topics.enable"
+PREFIX: Final = "errors.deadletterqueue.topic.name.prefix"
+
+TIMEOUT_MS: Final = 30_000
+PAUSES_MS: Final = (2_000, 4_000, 8_000, 16_000)
+"""The pauses between the five attempts. They and the timeout of one attempt are Kafka's."""
+
+UNDER_WAY_BYTES: Final = 8 << 20
+"""While batches of so many bytes have no response, the letters of other share-partitions wait."""
+
+_RETRIED: Final = frozenset({
+    ErrorCode.NOT_LEADER_OR_FOLLOWER,
+    ErrorCode.REQUEST_TIMED_OUT,
+    ErrorCode.TOPIC_ALREADY_EXISTS,
+    ErrorCode.THROTTLING_QUOTA_EXCEEDED,
+    # Kafka gives up after these two, although the leader may only not know a new topic yet.
+    ErrorCode.UNKNOWN_TOPIC_ID,
+    ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+})  # fmt: skip
+
+
+class DeadLetters:
+    def __init__(
+        self,
+        state: BrokerState,
+        context: Context,
+        forwards: Forwards,
+        peers: Peers,
+        bus_requests: BusRequests,
+    ) -> None:
+        self._state = state
+        self._context = context
+        self._forwards = forwards
+        self._peers = peers
+        self._bus_requests = bus_requests
+        self._waiting: deque[Letters] = deque()
+        self._under_way_bytes = 0
+        self._traced = EventRateLimit(), EventRateLimit()
+        """These limit the traces of letters that are written, and of those that are not."""
+
+    def write(self, letters: Letters) -> None:
+        """Begin an attempt at the end of this turn, or when there is room."""
+        self._waiting.append(letters)
+        self._context.pending_work.wake(self)
+
+    def retry(self, turn: Turn) -> None:
+        while self._waiting and self._under_way_bytes < UNDER_WAY_BYTES:
+            letters = self._waiting.popleft()
+            if letters.done is None:
+                continue
+            letters.topic = self._context.settings_of(letters.group).dead_letter_topic
+            if objection := self._objection(letters.topic):
+                self._end(turn, letters, letters.runs, objection)
+            elif letters.topic in self._state.image.topics:
+                self._produce(turn, letters)
+            else:
+                self._create(turn, letters)
+
+    def _objection(self, topic: str) -> str:
+        """Why a topic must not get letters; empty if it may. Kafka also checks this only now, and
+        not when the group gets the setting."""
+        settings = self._state.settings
+        if not topic:
+            return "the group has no dead-letter topic any more"
+        if not topic.startswith(prefix := settings.text(PREFIX)):
+            return f"its name does not begin with {prefix} ({PREFIX})"
+        if topic not in self._state.image.topics:
+            is_created = settings.bool(AUTO_CREATE)
+            return "" if is_created else f"it does not exist, and {AUTO_CREATE} is false"
+        return "" if self._setting(topic, ENABLED) == "true" else f"it lacks {ENABLED}=true"
+
+    def _setting(self, topic: str, name: str) -> str:
+        own = self._state.image.overrides(TOPIC_RESOURCE, topic)
+        return self._state.settings.topic_text(name, own)
+
+    def _create(self, turn: Turn, letters: Letters) -> None:
+        def responded(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:
+            if letters.topic in self._state.image.topics:
+                self.write(letters)
+            elif error:
+                self._failed(later, letters, letters.runs, error, None)
+            else:
+                code = ErrorCode(results[0].error_code or ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+                self._failed(later, letters, letters.runs, code, results[0].error_message)
+
+        configs = [
+            CreatableTopicConfig(name=ENABLED, value="true"),
+            CreatableTopicConfig(name="message.timestamp.type", value="CreateTime"),
+        ]
+        topic = CreatableTopic(
+            name=letters.topic, num_partitions=-1, replication_factor=-1, configs=configs
+        )
+        create_topics(self._forwards, turn, [topic], TIMEOUT_MS, responded)
+
+    def _produce(self, turn: Turn, letters: Letters) -> None:
+        topic, replica = self._state.image.topics[letters.topic], letters.replica
+        index = replica.tp.partition % max(len(topic.partitions), 1)
+        leader, _ = leadership.current(self._state, self._peers, topic.name, index)
+        if leader == NO_LEADER:
+            self._failed(turn, letters, letters.runs, ErrorCode.NOT_LEADER_OR_FOLLOWER, "no leader")
+            return
+        most = min(int(self._setting(topic.name, "max.message.bytes")), LIMITS.unpacked_batch_bytes)
+        copies = self._context.settings_of(letters.group).copies_dead_letters
+        try:
+            batch, runs = dead_letter_batch.build(
+                replica.log, letters.group, letters.runs, most, turn.real_ms, copies=copies
+            )
+        except CorruptLogError as error:
+            # The replica goes offline, and the next leader writes the letters.
+            self._context.pending_work.damaged(replica, error)
+            return
+        size = len(batch)
+
+        def responded(later: Turn, response: produce.ProduceResponse | None) -> None:
+            self._under_way_bytes -= size
+            self._context.pending_work.wake(self)
+            if response is None:
+                self._failed(later, letters, runs, ErrorCode.REQUEST_TIMED_OUT, None)
+                return
+            part = response.responses[0].partition_responses[0]
+            if part.error_code:
+                self._failed(later, letters, runs, ErrorCode(part.error_code), part.error_message)
+            else:
+                self._end(later, letters, runs, "", index, part.base_offset)
+
+        self._under_way_bytes += size
+        parts = [produce.PartitionProduceData(index=index, records=batch)]
+        data = produce.TopicProduceData(topic_id=TopicId(topic.id), partition_data=parts)
+        request = produce.ProduceRequest(acks=-1, timeout_ms=TIMEOUT_MS, topic_data=[data])
+        self._bus_requests.send(turn, leader, request, responded, TIMEOUT_MS)
+
+    def _failed(
+        self,
+        turn: Turn,
+        letters: Letters,
+        runs: Sequence[Archiving],
+        error: ErrorCode,
+        text: str | None,
+    ) -> None:
+        """An attempt to write the letters for `runs` has failed."""
+        failure = f"{error.name}: {text}" if text else error.name
+        letters.failures += 1
+        if error not in _RETRIED:
+            self._end(turn, letters, runs, failure)
+        elif letters.failures > len(PAUSES_MS):
+            self._end(turn, letters, letters.runs, f"{letters.failures} attempts failed, {failure}")
+        else:
+            again = Later(lambda _: self.write(letters))
+            self._context.deadlines.add(turn, PAUSES_MS[letters.failures - 1], again)
+
+    def _end(
+        self,
+        turn: Turn,
+        letters: Letters,
+        runs: Sequence[Archiving],
+        failure: str,
+        partition: int = -1,
+        offset: int = -1,
+    ) -> None:
+        """Report that the letters for `runs` begin at this offset of the partition, or that they
+        are given up."""
+        if failure and letters.done is None:
+            return  # The next leader tries again.
+        for run in runs:
+            if self._traced[bool(failure)].allows(turn.now_ms):
+                turn.trace(
+                    traces.DeadLettersWritten(
+                        *letters.replica.tp, traces.clipped(letters.group), run.first, run.end - 1,
+                        traces.clipped(letters.topic), partition, -1 if failure else offset,
+                        traces.clipped(failure),
+                    )
+                )  # fmt: skip
+            offset += run.end - run.first
+        if letters.done is not None:
+            letters.done(runs)
