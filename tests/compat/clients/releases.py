@@ -101,7 +101,7 @@ RELEASES = [
     confluent_kafka("2.16.2"),
     java("2.1.1"),
     java("2.8.2"),
-    java("4.3.1"),
+    java("4.4.0"),
     Release("KafkaJS", "2.2.4", "node/kafkajs.mjs", ("kafkajs@2.2.4",)),
     Release(
         "@platformatic/kafka", "2.15.0", "node/platformatic.mjs", ("@platformatic/kafka@2.15.0",)

@@ -1,4 +1,4 @@
-"""Settings, APIs and features beside those of an Apache Kafka."""
+"""Settings, APIs and features beside those of an Apache Kafka 4.4."""
 
 from __future__ import annotations
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import subprocess
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -13,16 +15,39 @@ from kcluster import Cluster
 from kcluster.client import Admin, TopicPartition
 from kcluster.config import BROKER_SETTINGS, TOPIC_SETTINGS, Definition
 from kcluster.config.groups import GROUP_SETTINGS
-from kcluster.errors import ApiError
+from kcluster.config.releases import LIKE_KAFKA
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.wire.messages import txn_offset_commit as txn
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from kcluster.wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
+from kcluster.wire.messages.delete_groups import DeleteGroupsRequest
+from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
+from kcluster.wire.messages.init_producer_id import InitProducerIdRequest
+from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 from tests.compat.java import tools
 from tests.compat.kafkas.broker import BROKER_ID, ONE_BROKER, Kafka, running, until
+from tests.support.wire.api_gaps import GAPS
 
 pytestmark = [pytest.mark.kafkas, pytest.mark.timeout(1200)]  # The first test may wait for Maven.
 
-RELEASES = ["3.6.2", "3.9.1", "4.3.1"]
+RELEASES = ["3.6.2", "3.9.1", "4.3.1", "4.4.0"]
 TOPIC = "orders"
+NOT_READY = (
+    ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
+    ErrorCode.COORDINATOR_NOT_AVAILABLE,
+    ErrorCode.NOT_COORDINATOR,
+)
 SOURCE = Path(__file__).with_name("NewConsumers.java")
+
+NOT_OFFERED = {
+    *(f"API {key}" for key in GAPS),
+    *(
+        f"{kind} {feature}.version"
+        for kind in ("supported", "finalized")
+        for feature in ("eligible.leader.replicas", "kraft")
+    ),
+}
+"""The APIs and features for which docs/reference/kafka-apis.md says why they are missing."""
 
 OWN_VALUES = {
     *ONE_BROKER,
@@ -46,7 +71,7 @@ OWN_VALUES_BEFORE_4 = {
     "sasl.oauthbearer.expected.audience",
     *(name for name, setting in BROKER_SETTINGS.items() if setting.no_effect),
 }
-"""These keep the defaults of Kafka 4.3. The first two belong to groups that Kafka 3 does not have,
+"""These keep the defaults of Kafka 4.4. The first two belong to groups that Kafka 3 does not have,
 and the third is null there in place of an empty list."""
 
 SAMPLES = {"boolean": "false", "int": "2000000", "long": "2000000", "string": "3.0"}
@@ -77,13 +102,6 @@ def pair(
         yield Pair(kafka, real, like, cluster.bootstrap)
 
 
-@pytest.fixture(scope="module")
-def all_offers(live_home: Path) -> set[str]:
-    """The APIs and features of a cluster without the option."""
-    with Cluster(brokers=1) as cluster, Admin(cluster.bootstrap) as admin:
-        return set(offers(admin))
-
-
 def assert_alike(real: Mapping[str, object], like: Mapping[str, object]) -> None:
     differences = [
         f"{name}: Kafka {real.get(name, 'lacks it')}, kcluster {like.get(name, 'lacks it')}"
@@ -104,11 +122,75 @@ def offers(admin: Admin) -> dict[str, int]:
     }
 
 
-def test_apis_and_features_have_the_highest_versions_of_the_release(
-    pair: Pair, all_offers: set[str]
-) -> None:
-    real = {name: version for name, version in offers(pair.real).items() if name in all_offers}
+def test_apis_and_features_have_the_highest_versions_of_the_release(pair: Pair) -> None:
+    real = {name: version for name, version in offers(pair.real).items() if name not in NOT_OFFERED}
     assert_alike(real, offers(pair.like))
+
+
+def test_apis_have_the_lowest_versions_of_kafka_4(pair: Pair) -> None:
+    if not pair.kafka.is_at_least(4):
+        pytest.skip("Kafka 3 has the versions that 4.0 has removed")
+    real, like = (
+        {
+            f"API {x.api_key}": x.min_version
+            for x in admin.ask(ApiVersionsRequest("kcluster", "1")).api_keys
+            if x.api_key not in GAPS
+        }
+        for admin in (pair.real, pair.like)
+    )
+    assert_alike(real, like)
+
+
+def new_answers(admin: Admin) -> dict[str, object]:
+    """The errors for requests in the versions that Kafka 4.4 has added."""
+    found: dict[str, object] = {}
+    own = admin.ask(MetadataRequest(topics=[MetadataRequestTopic(name=TOPIC)]))
+    for cluster, cluster_id in {"own": own.cluster_id, "other": "other", "no": None}.items():
+        for node_id in (-1, BROKER_ID, BROKER_ID + 1):
+            said = admin.ask(ApiVersionsRequest("kcluster", "1", cluster_id, node_id))
+            found[f"{cluster} cluster, node {node_id}"] = said.error_code, bool(said.api_keys)
+
+    def ready(ask: Callable[[], Any], code_of: Callable[[Any], int]) -> Any:
+        """The first response from a coordinator that has loaded its state."""
+        return until(lambda: code_of(said := ask()) not in NOT_READY and said, "a coordinator")
+
+    for kind in (0, 1):
+        find = FindCoordinatorRequest(coordinator_keys=["g"], key_type=kind)
+        ready(partial(admin.ask, find), lambda said: said.coordinators[0].error_code)
+    init = InitProducerIdRequest(transactional_id="g", transaction_timeout_ms=60_000)
+    producer = ready(partial(admin.ask, init), lambda said: said.error_code)
+
+    def commit(topic_id: bytes, index: int, epoch: int) -> int:
+        part = txn.TxnOffsetCommitRequestPartition(index)
+        request = txn.TxnOffsetCommitRequest(
+            "g", "g", producer.producer_id, producer.producer_epoch, epoch, "m",
+            topics=[txn.TxnOffsetCommitRequestTopic(topic_id=topic_id, partitions=[part])],
+        )  # fmt: skip
+        said = ready(partial(admin.ask, request), lambda x: x.topics[0].partitions[0].error_code)
+        assert said.topics[0].topic_id == topic_id
+        return int(said.topics[0].partitions[0].error_code)
+
+    topic_id = own.topics[0].topic_id
+    found["missing group"] = commit(topic_id, 0, 1)
+    join = ConsumerGroupHeartbeatRequest(
+        "g", "m", rebalance_timeout_ms=60_000, subscribed_topic_names=[TOPIC], topic_partitions=[]
+    )
+    epoch = admin.ask(join).member_epoch
+    found["unknown id"] = commit(b"?" * 16, 0, epoch)
+    found["unknown partition"] = commit(topic_id, 1, epoch)
+    for step in (-1, 0, 1):
+        found[f"member epoch {step:+}"] = commit(topic_id, 0, epoch + step)
+    for result in admin.ask(DeleteGroupsRequest(["g", "missing"])).results:
+        found[f"delete {result.group_id}"] = result.error_code, result.error_message
+    return found
+
+
+def test_the_versions_of_kafka_4_4_have_the_same_errors(pair: Pair) -> None:
+    if not pair.kafka.is_at_least(4, 4):
+        pytest.skip("this release lacks them")
+    real = new_answers(pair.real)
+    assert (real["member epoch -1"], real["member epoch +0"]) == (ErrorCode.STALE_MEMBER_EPOCH, 0)
+    assert_alike(real, new_answers(pair.like))
 
 
 @pytest.fixture(scope="module")
@@ -150,7 +232,7 @@ def test_settings_are_accepted_or_refused_alike(pair: Pair, kind: str) -> None:
     assert ("accepted" in real.values()) == (kind == "topic" or pair.kafka.is_at_least(4))
     like = verdicts(pair.like, kind, settings)
     if kind == "topic" and not pair.kafka.is_at_least(4):
-        # Bounds are those of Kafka 4.3. Kafka 3 accepts smaller segments (KIP-1030).
+        # Bounds are those of Kafka 4.4. Kafka 3 accepts smaller segments (KIP-1030).
         del real["segment.bytes=1048575"], like["segment.bytes=1048575"]
     assert_alike(real, like)
 
@@ -164,9 +246,17 @@ def test_a_topic_lists_the_settings_and_defaults_of_the_release(pair: Pair) -> N
     assert_alike(real, like)
 
 
+def test_a_group_lists_the_settings_and_defaults_of_the_release(pair: Pair) -> None:
+    if not pair.kafka.is_at_least(4):
+        pytest.skip("Kafka 3 has no settings of groups")
+    assert_alike(*(values(admin, "a-group", "group") for admin in (pair.real, pair.like)))
+
+
 def test_a_broker_has_the_defaults_of_the_release(pair: Pair) -> None:
     real, like = (values(admin, str(BROKER_ID), "broker") for admin in (pair.real, pair.like))
     names = (real.keys() & like.keys()) - OWN_VALUES
+    if pair.kafka.is_at_least(4, 4):
+        assert real.keys() == like.keys() - {LIKE_KAFKA}
     if not pair.kafka.is_at_least(4):
         names -= OWN_VALUES_BEFORE_4
     assert len(names) > 50
