@@ -398,19 +398,20 @@ def try_delete_groups(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
         Ask(broker, dg.DeleteGroupsRequest(groups_names=some))
         for broker, some in in_parts(coordinators)
     ]
-    codes = {
-        each.group_id: each.error_code
+    results = {
+        each.group_id: each
         for response in responses
         if response is not None
         for each in response.results
     }
+    codes = {name: each.error_code for name, each in results.items()}
     errors = {}
     for name in names:
         try:
             if name not in codes or codes[name] in NOT_YET:
                 yield from delete_group(name)
             else:
-                refuse(codes[name], None, f"group {name}")
+                refuse(codes[name], results[name].error_message, f"group {name}")
         except ApiError as error:
             errors[name] = error
             if error.code in NOT_YET:

@@ -121,7 +121,7 @@ _WITHOUT_EFFECT: Final = {
     "kcluster has no plugin that stores descriptions of topologies (KIP-1331).": """
         group.streams.topology.description.plugin.class class null
     """,
-    "kcluster checks the issuer and the audience of tokens as Apache Kafka 4.3 does.": """
+    "kcluster needs no expected issuer or audience, and checks tokens as Kafka 4.3 does.": """
         sasl.oauthbearer.allow.unverified.audience boolean false
         sasl.oauthbearer.allow.unverified.issuer boolean false
     """,

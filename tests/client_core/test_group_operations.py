@@ -76,7 +76,7 @@ class Deleting(Coordinated):
         results = [dg.DeletableGroupResult(group_id=name) for name in request.groups_names]
         for result in results:
             if result.group_id == "modern":
-                result.error_code = ErrorCode.NON_EMPTY_GROUP
+                result.error_code, result.error_message = ErrorCode.NON_EMPTY_GROUP, "It is in use."
             elif result.group_id == "classic" and self.loading >= 0:
                 result.error_code = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
             else:
@@ -92,6 +92,7 @@ def test_many_groups_are_deleted_with_one_request(loading: int, requests: int) -
     errors = run(cluster, group_operations.try_delete_groups(list(cluster.types)))
     assert list(errors) == list(cluster.types) == ["modern"]
     assert errors["modern"].code is ErrorCode.NON_EMPTY_GROUP
+    assert errors["modern"].message == "group modern: It is in use."
     assert len(cluster.asked) == requests
 
 

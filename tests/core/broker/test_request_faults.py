@@ -10,7 +10,9 @@ from msgspec.structs import replace
 from kcluster.errors import ErrorCode, InvalidInput
 from kcluster.wire.bus.faults import FaultStruck
 from kcluster.wire.bus.request_fault import RequestFault
+from kcluster.wire.messages.api_versions import ApiVersionsRequest
 from kcluster.wire.messages.create_topics import CreatableTopic, CreateTopicsRequest
+from kcluster.wire.messages.delete_groups import DeletableGroupResult, DeleteGroupsRequest
 from kcluster.wire.messages.fetch import FetchRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 from kcluster.wire.messages.produce import PartitionProduceData, TopicProduceData
@@ -143,6 +145,19 @@ def test_metadata_with_an_error_still_names_the_brokers() -> None:
     response = leader.answer()
     assert [topic.error_code for topic in response.topics] == [3]
     assert [broker.node_id for broker in response.brokers] == [1]
+
+
+def test_a_client_can_be_told_to_bootstrap_again() -> None:
+    """KIP-1242."""
+    broker = broken(api=18, error=ErrorCode.REBOOTSTRAP_REQUIRED)
+    broker.asks(ApiVersionsRequest("a", "1"), 5)
+    assert broker.answer().error_code == ErrorCode.REBOOTSTRAP_REQUIRED
+
+
+def test_a_group_that_cannot_be_deleted_has_a_message() -> None:
+    broker = broken(api=42, error=ErrorCode.GROUP_DELETION_FAILED)
+    broker.asks(DeleteGroupsRequest(["g"]), 3)
+    assert broker.answer().results == [DeletableGroupResult("g", 134, "GROUP_DELETION_FAILED")]
 
 
 def test_a_late_request_takes_effect_late_and_holds_up_those_behind_it() -> None:

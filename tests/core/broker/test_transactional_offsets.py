@@ -13,6 +13,7 @@ from kcluster.core.metadata import records as r
 from kcluster.core.turn import StoodStill
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.codec.message import encode
 from kcluster.wire.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from kcluster.wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
@@ -25,6 +26,7 @@ from kcluster.wire.messages.txn_offset_commit import (
 from kcluster.wire.records.batches import Record, build_batch
 from kcluster.wire.records.group_records import OffsetCommitKey, encode_key
 from tests.support.core.broker.groups_stage import OFFSETS, OFFSETS_ID, commit, fetch, versions
+from tests.support.core.broker.request_faults import set_faults
 from tests.support.core.broker.stage import TOPIC_ID
 from tests.support.core.broker.transactions_stage import ID, Transactions, end, initialize
 
@@ -133,6 +135,17 @@ def test_version_6_has_errors_of_its_own(
     )
     epoch = processing.ask(join, 1).member_epoch
     assert (error("orders", epoch - 1), error("orders", epoch)) == (stale, "NONE")
+
+
+@pytest.mark.parametrize(("topic", "error"), [("orders", ErrorCode.UNKNOWN_TOPIC_ID), ("other", 0)])
+def test_a_fault_for_a_topic_meets_a_request_that_has_only_its_id(topic: str, error: int) -> None:
+    processing = Processing()
+    producer = processing.producer()
+    fault = RequestFault(api=28, error=ErrorCode.UNKNOWN_TOPIC_ID, topic=topic)
+    set_faults(processing.stage[1], fault)
+    [result] = processing.ask(committing(producer, 5), 6).topics
+    assert (result.topic_id, result.partitions[0].error_code) == (TOPIC_ID, error)
+    assert processing.offset(is_stable=True) == (-1 if error else UNSTABLE)
 
 
 @pytest.mark.parametrize("version", [7, 8, 9, 10])
