@@ -92,7 +92,7 @@ def java_address(text: str) -> str:
 
 def counted(count: int, noun: str) -> str:
     """A number with its noun, for users: "1 partition", "2,000 partitions", "3 batches"."""
-    ending = "" if count == 1 else "es" if noun.endswith("ch") else "s"
+    ending = "" if count == 1 else "es" if noun.endswith(("ch", "ss")) else "s"
     return f"{count:,} {noun}{ending}"
 
 
@@ -147,6 +147,11 @@ def member_name(member_id: str, client_id: str, instance_id: str | None) -> str:
     """What users call a member of a group: its instance id if it is static. Otherwise its client id
     and the end of its member id, as members may share a client id."""
     return instance_id or (f"{client_id} …{member_id[-6:]}" if client_id else member_id)
+
+
+def process_name(process_id: str | None) -> str:
+    """What users call an instance of Kafka Streams: the beginning of its id, which is a UUID."""
+    return (process_id or "")[:8]
 
 
 class TopicPartition(NamedTuple):

@@ -92,6 +92,8 @@ if TYPE_CHECKING:
     from kcluster.client_core.results import PartitionReassignment as PartitionReassignment
     from kcluster.client_core.results import ReplicaInfo as ReplicaInfo
     from kcluster.client_core.results import ScramCredentialInfo as ScramCredentialInfo
+    from kcluster.client_core.results import Subtopology as Subtopology
+    from kcluster.client_core.results import Tasks as Tasks
     from kcluster.client_core.results import Topic as Topic
     from kcluster.client_core.results import TransactionDescription as TransactionDescription
     from kcluster.client_core.results import TransactionListing as TransactionListing
@@ -148,8 +150,8 @@ _NAMES: Final = {
     "client_core.results": (
         "Broker ClientQuota ClusterDescription Config CreatedTopic Election Group GroupListing"
         " GroupMember GroupOffset LogDir NewTopic Offset OpenTransaction Partition"
-        " PartitionReassignment ReplicaInfo ScramCredentialInfo Topic TransactionDescription"
-        " TransactionListing"
+        " PartitionReassignment ReplicaInfo ScramCredentialInfo Subtopology Tasks Topic"
+        " TransactionDescription TransactionListing"
     ),
     "client_core.share_consumer": "ShareSettings",
     "client_core.share_records": "Acknowledged Acquired AcquiredRecord Outcome",

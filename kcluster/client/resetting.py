@@ -1,4 +1,4 @@
-"""Resets the offsets of a consumer group or share group, for `kcluster group reset` and the TUI.
+"""Resets the offsets of a group of any type, for `kcluster group reset` and the TUI.
 
 As in Kafka, a group with members cannot be reset: they would commit their own offsets again.
 """

@@ -41,7 +41,7 @@ The consumers
 Admin
     admin               runs operations, which are generators of requests; `results` has their types
     operations          operations on the cluster, topics, configs and offsets
-    group_operations    on groups, with `group_types` and `share_operations` for each type
+    group_operations    on groups, with `group_types`, `share_operations` and `streams_groups`
     coordinator_operations, transaction_operations, replica_operations, security_operations,
     member_operations, throttle_operations
                         operations on the subjects that they name

@@ -1,4 +1,4 @@
-"""The operations of Admin on consumer groups and share groups. Each is a generator.
+"""The operations of Admin on groups of all types. Each is a generator.
 
 Requests go to the group coordinator. While it moves to another broker or loads its state, they are
 repeated until the operation times out.
@@ -163,7 +163,7 @@ def _described(listed: r.GroupListing) -> Operation[r.Group | None]:
         [group] = responses
         if group.error_code != ErrorCode.GROUP_ID_NOT_FOUND and group.group_state != DEAD:
             refuse(group.error_code, group.error_message)
-            return as_described(listed, group)
+            return (yield from _with_topics([as_described(listed, group)]))[0]
         again, _ = yield from _listing(listed.group, [])
         if again is None or (again.type, again.coordinator) != (listed.type, listed.coordinator):
             return None
@@ -192,11 +192,20 @@ def describe_listed(listed: Iterable[r.GroupListing]) -> Operation[list[r.Group]
         for type in KNOWN_TYPES:
             of_type = [each for each in by_name.values() if each.type == type]
             parts += (yield from if_supported(_describe(of_type))) or []
-    return [
+    found = [
         as_described(by_name[each.group_id], each)
         for each in parts
         if not each.error_code and each.group_state != DEAD
     ]
+    return (yield from _with_topics(found))
+
+
+def _with_topics(found: list[r.Group]) -> Operation[list[r.Group]]:
+    if not any(group.topology for group in found):
+        return found
+    from kcluster.client_core.streams_groups import with_topics  # noqa: PLC0415 - rare
+
+    return (yield from with_topics(found))
 
 
 def committed_by_listed(

@@ -17,7 +17,6 @@ from kcluster.wire.messages import list_groups as ls
 
 if TYPE_CHECKING:
     from kcluster.wire.messages import share_group_describe as sd
-    from kcluster.wire.messages import streams_group_describe as st
 
 KNOWN_TYPES: Final = ("", CLASSIC, CONSUMER, SHARE, STREAMS)
 """The types of the groups that can be described. Before version 5, ListGroups has no type."""
@@ -53,21 +52,31 @@ def describe_request(type: str, names: list[str]) -> Message:
 
 def as_described(listed: r.GroupListing, group: Any) -> r.Group:
     """Convert `group`, which is a part of the response to `describe_request`."""
-    type = listed.type or CLASSIC
+    type, topology = listed.type or CLASSIC, []
     if type == CLASSIC:
         protocol_type, protocol = group.protocol_type, group.protocol_data
         members = [_classic_member(member, protocol_type) for member in group.members]
     elif type == STREAMS:
-        protocol_type, protocol, members = STREAMS, "", _streams_members(group)
+        from kcluster.client_core import streams_groups  # noqa: PLC0415 - rare
+
+        protocol_type, protocol = STREAMS, group.assignor_name or ""
+        topology = streams_groups.topology_of(group)
+        members = [
+            streams_groups.member_of(_identity(each, each.instance_id), each, topology)
+            for each in group.members
+        ]
     else:
         protocol_type, protocol = SHARE if type == SHARE else PROTOCOL_TYPE, group.assignor_name
         members = list(map(_share_member if type == SHARE else _consumer_member, group.members))
-    epochs = (None, None) if type == CLASSIC else (group.group_epoch, group.assignment_epoch)
+    epoch, assigned_epoch = (
+        (None, None) if type == CLASSIC else (group.group_epoch, group.assignment_epoch)
+    )
     members.sort(key=lambda member: (member.client_id, member.member))
     state, coordinator = group.group_state, listed.coordinator
     return r.Group(
-        listed.group, state, protocol_type, protocol, coordinator, members, [], type, *epochs
-    )
+        listed.group, state, protocol_type, protocol, coordinator, members, [], type, epoch,
+        assigned_epoch, topology=topology,
+    )  # fmt: skip
 
 
 def as_listed(listed: r.GroupListing) -> r.Group:
@@ -98,31 +107,6 @@ def _consumer_member(member: cd.Member) -> r.GroupMember:
 def _share_member(member: sd.Member) -> r.GroupMember:
     own = _partitions(member.assignment)
     return r.GroupMember(*_identity(member, None), own, member.member_epoch, own, SHARE)
-
-
-def _streams_members(group: st.DescribedGroup) -> list[r.GroupMember]:
-    parts = group.topology.subtopologies if group.topology is not None else None
-    topics = {
-        each.subtopology_id: each.source_topics + [t.name for t in each.repartition_source_topics]
-        for each in parts or ()
-    }
-
-    def read_by(assignment: st.Assignment) -> list[TopicPartition]:
-        """An active task reads the partition with its number in each topic of its subtopology."""
-        return sorted(
-            TopicPartition(topic, index)
-            for tasks in assignment.active_tasks
-            for topic in topics.get(tasks.subtopology_id, ())
-            for index in tasks.partitions
-        )
-
-    def converted(member: st.Member) -> r.GroupMember:
-        own, target = read_by(member.assignment), read_by(member.target_assignment)
-        identity = _identity(member, member.instance_id)
-        protocol = CLASSIC if member.is_classic else STREAMS
-        return r.GroupMember(*identity, own, member.member_epoch, target, protocol)
-
-    return list(map(converted, group.members))
 
 
 def _partitions(assignment: cd.Assignment) -> list[TopicPartition]:

@@ -12,6 +12,11 @@ from kcluster.client_core.operations import refuse
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.leave_group import BY_AN_ADMIN, LeaveGroupRequest, MemberIdentity
 from kcluster.wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
+from kcluster.wire.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
+
+HEARTBEATS = {r.SHARE: ShareGroupHeartbeatRequest, r.STREAMS: StreamsGroupHeartbeatRequest}
+"""LeaveGroup does not know these types of groups (KIP-932, KIP-1071). So Admin sends the heartbeat
+with which the member would leave."""
 
 REASON_CHARACTERS = 255
 """Java's clients shorten a reason to this length (KIP-800)."""
@@ -31,11 +36,10 @@ def remove_members(
     chosen = {each.member: each for each in _named(described, members)}
     why = (f"{BY_AN_ADMIN}: {reason}" if reason else BY_AN_ADMIN)[:REASON_CHARACTERS]
     codes: dict[str, int] = {}
-    if described.type == r.SHARE:
+    if described.type in HEARTBEATS:
         for id in chosen:
-            # Share groups have no request for this, so the heartbeat with which the member would
-            # leave is sent (KIP-932). Kafka ignores its rack, and kcluster takes it as the reason.
-            beat = ShareGroupHeartbeatRequest(
+            # Kafka ignores the rack of a member that leaves, and kcluster takes it as the reason.
+            beat = HEARTBEATS[described.type](
                 group_id=group, member_id=id, member_epoch=-1, rack_id=why
             )
             response, _ = yield from at_coordinator(GROUPS, group, beat, lambda it: it.error_code)

@@ -10,13 +10,16 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.model import TopicPartition
+from kcluster.basics.model import TopicPartition, first_names
 
 SHARE: Final = "share"
 """The type of share groups (KIP-932)."""
 
 STREAMS: Final = "streams"
 """The type of streams groups (KIP-1071)."""
+
+NOT_READY: Final = "NotReady"
+"""The state of a streams group whose topics are missing or have the wrong partitions."""
 
 
 class Broker(msgspec.Struct, frozen=True):
@@ -167,6 +170,26 @@ class GroupListing(msgspec.Struct, frozen=True):
     """Broker id."""
 
 
+class Tasks(msgspec.Struct, frozen=True):
+    """The tasks of a member of a streams group. Each is named as in Kafka Streams, by its
+    subtopology and its partition: `0_2`."""
+
+    active: list[str] = []
+    standby: list[str] = []
+    """These tasks keep a copy of the state of an active task that another process has."""
+    warmup: list[str] = []
+    """These tasks restore their state before they become active."""
+
+
+class Subtopology(msgspec.Struct, frozen=True):
+    """A part of the topology of a streams group. It has one task for each partition number."""
+
+    id: str
+    reads: list[str]
+    """Its source topics, and the repartition topics that it reads."""
+    changelogs: list[str]
+
+
 class GroupMember(msgspec.Struct, frozen=True):
     member: str
     instance_id: str | None
@@ -180,11 +203,16 @@ class GroupMember(msgspec.Struct, frozen=True):
     """Partitions that this member will have when the current rebalance has ended."""
     protocol: str = ""
     """The protocol that the member uses: consumer, classic, share or streams."""
+    process_id: str | None = None
+    """The instance of Kafka Streams of which this member is a thread. This field and the following
+    are set only in streams groups, where `partitions` are those of the active tasks."""
+    tasks: Tasks | None = None
+    target_tasks: Tasks | None = None
 
     @property
     def is_reconciled(self) -> bool:
-        """Whether the member has exactly the partitions that it is meant to have."""
-        return set(self.partitions) == set(self.target)
+        """Whether the member has exactly the partitions and tasks that it is meant to have."""
+        return set(self.partitions) == set(self.target) and self.tasks == self.target_tasks
 
 
 class GroupOffset(msgspec.Struct, frozen=True):
@@ -227,11 +255,29 @@ class Group(msgspec.Struct, frozen=True):
     are_members_known: bool = True
     """False for a group that is listed but cannot be described, as one of a type that this client
     does not know. `members` is empty then."""
+    topology: list[Subtopology] = []
+    """Only a streams group has one."""
+    missing_topics: list[str] = []
+    """The topics of the topology that do not exist, while the state is NotReady."""
 
     @property
     def is_active(self) -> bool:
         """Whether the group has members."""
         return self.state not in ("Empty", "Dead")
+
+    @property
+    def processes(self) -> int:
+        """How many instances of Kafka Streams have members in a streams group; otherwise 0."""
+        return len({each.process_id for each in self.members if each.process_id})
+
+    @property
+    def why_not_ready(self) -> str:
+        """Why a streams group in the state NotReady assigns no tasks; empty in other states."""
+        if self.state != NOT_READY:
+            return ""
+        if self.missing_topics:
+            return f"topics of its topology are missing: {first_names(self.missing_topics, 3)}"
+        return "topics of its topology are new, or have the wrong numbers of partitions"
 
 
 class TransactionListing(msgspec.Struct, frozen=True):

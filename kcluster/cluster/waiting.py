@@ -79,7 +79,8 @@ class WaitingMethods(ClientMethods):
             is_stable = described.state == ("Stable" if members else "Empty")
             if is_stable and len(described.members) == members:
                 return described
-            return f"group {group} is {described.state} with {len(described.members)} members"
+            text = f"group {group} is {described.state} with {len(described.members)} members"
+            return "; ".join(filter(None, (text, described.why_not_ready)))
 
         return self._wait(stable, timeout)
 

@@ -21,7 +21,7 @@ overview/        computes and draws the parts of the Overview
 topics/          has the figures and actions of topics
 partitions/      draws the logs and files of one partition
 records/         reads, searches and draws records
-groups/          watches, explains and draws consumer groups and share groups
+groups/          watches, explains and draws consumer, share and streams groups
 widgets/         has lines, colours, dialogs and other parts that all pages use
 terminal/        writes to the terminal, and ends the process when the terminal is gone
 web/             serves the TUI to browsers, with a process for each tab

@@ -8,23 +8,12 @@ from contextlib import nullcontext
 import pytest
 from typer.testing import CliRunner
 
-from kcluster.basics.model import TopicPartition
 from kcluster.cli.commands import group, offsets
 from kcluster.cli.framework import kafka
 from kcluster.client_core import group_operations
 from kcluster.errors import ApiError, ErrorCode
 from tests.support.client.other_kafka import KAFKA_2_8, OtherKafka
 from tests.support.client_core.coordinated import ORDERS_0
-
-
-def test_a_streams_group_has_the_partitions_of_its_active_tasks() -> None:
-    cluster = OtherKafka()
-    cluster.types["app"], cluster.offsets["app"] = "streams", {ORDERS_0: (1, "")}
-    with cluster.admin() as admin:
-        app, classic, modern = admin.describe_groups()
-    assert (app.type, classic.type, modern.type) == ("streams", "classic", "consumer")
-    assert app.members[0].partitions == [TopicPartition("by-key", 2), ORDERS_0]
-    assert (app.partitions[1].lag, app.partitions[1].member) == (2, "m-3")
 
 
 @pytest.mark.parametrize("type", ["future", "streams", "Classic"])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 from collections.abc import Callable, Sequence
 
 import msgspec
@@ -11,6 +12,7 @@ import pytest
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.places import From, Place
+from kcluster.client_core.results import Tasks
 from kcluster.tui.app import Top
 from kcluster.tui.frame import BROKERS_LINE
 from kcluster.tui.groups import actions
@@ -61,6 +63,18 @@ def test_the_pictures_of_the_groups(size: tuple[int, int], name: str, keys: Sequ
     lines = shown(size, keys).splitlines(keepends=True)
     page = "".join(lines[BROKERS_LINE + 1 : -1])
     assert_golden("{}-{}x{}".format(name, *size), page)
+
+
+def test_the_page_of_a_streams_group_shows_processes_and_tasks() -> None:
+    tasks = Tasks(["0_0"], ["0_1"])
+    thread = group_examples.member(1, group_examples.partitions("orders", 1))
+    thread = msgspec.structs.replace(thread, process_id="3f2a9c01-77", tasks=tasks)
+    app = group_examples.group("app", [thread], type="streams")
+    watch = group_examples.watched(group_examples.Reading(app))
+    text = shown((80, 24), ["enter", "down"], watch)
+    assert "1 member in 1 process" in text
+    assert re.search("▸ +process 3f2a9c01   active 0_0   standby 0_1 ", text)
+    assert "an existing or a new one" in shown((80, 24), ["enter", "a"], watch)
 
 
 def test_the_page_of_a_share_group_shows_who_holds_which_records() -> None:

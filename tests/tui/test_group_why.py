@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.results import GroupMember
+from kcluster.client_core.results import GroupMember, Tasks
 from kcluster.observe.held_back import HeldBack
 from kcluster.tui.groups.watch import GroupWatch
 from kcluster.tui.groups.why import idle, why
@@ -134,7 +135,19 @@ def test_the_partitions_of_a_stopped_member_are_not_compared_with_each_other() -
 
 def test_a_streams_group_that_is_not_ready_says_so() -> None:
     waiting = group("team", [member(1, [])], "NotReady", "streams")
-    assert "not ready" in reason(watched(Reading(waiting, lag=5, own=ORDERS)))
+    watch = watched(Reading(replace(waiting, missing_topics=["clicks"]), lag=5, own=ORDERS))
+    assert reason(watch) == "it is not ready: topics of its topology are missing: clicks"
+    assert not idle(watch.groups["team"])
+
+
+def test_in_a_streams_group_tasks_count_and_a_standby_is_not_idle() -> None:
+    tasks = Tasks(["0_0"]), Tasks(["0_1"]), Tasks(standby=["0_0"]), Tasks()
+    members = [FIRST, SECOND, member(3, []), member(4, [])]
+    members = [replace(each, tasks=own) for each, own in zip(members, tasks, strict=True)]
+    joins = group("team", members, type="streams")
+    watch = watched(Reading(joins, read=30, lag=5_000), written={"orders": 50})
+    assert reason(watch).endswith("more members cannot help: each task has one")
+    assert idle(watch.groups["team"]) == "1 of 4 members has no task"
 
 
 def test_a_group_of_an_unknown_type_is_not_said_to_lack_members() -> None:

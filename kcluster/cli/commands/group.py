@@ -1,4 +1,4 @@
-"""`kcluster group ...`: show, configure, reset and delete consumer groups and share groups."""
+"""`kcluster group ...`: show, configure, reset and delete groups of all types."""
 
 from __future__ import annotations
 
@@ -31,16 +31,17 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.records import options as records
+from kcluster.cli.reports import streams_group
 from kcluster.cli.reports.settings import alter_configs, corrected, print_configs
 from kcluster.client.admin import Admin
 from kcluster.client.positions import position
 from kcluster.client.resetting import new_offsets, refuse_active
 from kcluster.client_core.group_operations import try_delete_groups
-from kcluster.client_core.results import SHARE, Group
+from kcluster.client_core.results import SHARE, STREAMS, Group
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
 
 app = typer.Typer(
-    name="group", help="Show and change consumer groups and share groups.", no_args_is_help=True
+    name="group", help="Show and change consumer, share and streams groups.", no_args_is_help=True
 )
 
 
@@ -74,7 +75,7 @@ def ls(
     bootstrap: Bootstrap = None,
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
-    """List consumer groups and share groups.
+    """List consumer, share and streams groups.
 
     \b
     kcluster group ls
@@ -123,8 +124,10 @@ def describe(
     records in flight are shown too: how often each was delivered, and who holds its lock. So are
     the last records that went to its dead-letter topic.
 
-    The table has at most 10 ranges of such records for each partition, and -o wide has all. The
-    members of a group that is no classic, consumer, share or streams group are not known.
+    The table has at most 10 ranges of such records for each partition, and -o wide has all.
+
+    A streams group also has its topology, and the process and the tasks of each member. The members
+    of a group that is no classic, consumer, share or streams group are not known.
 
     \b
     kcluster group describe billing
@@ -165,12 +168,18 @@ def describe(
                 [p.topic, p.partition, p.committed, p.log_end, p.lag, p.member, p.host or None,
                  p.client_id] for p in group.partitions
             ]  # fmt: skip
-            output.table(columns, rows, numbers=columns[1:5])
+            # The client ids of Kafka Streams are long, and another table has the members.
+            count = 6 if group.type == STREAMS else len(columns)
+            output.table(columns[:count], [row[:count] for row in rows], numbers=columns[1:5])
+        if group.type == STREAMS:
+            streams_group.print_details(group)
         note_deleted(
             {TopicPartition(p.topic, p.partition): p.deleted for p in group.partitions if p.deleted}
         )
         if not group.are_members_known:
             output.note(_unknown_members(group))
+        elif group.why_not_ready:
+            output.note(f"group {group.group} is not ready: {group.why_not_ready}")
         elif group.is_active and not any(p.member for p in group.partitions):
             output.note(
                 f"no partitions are assigned to members of group {group.group}; its state is"
@@ -192,8 +201,9 @@ def _headline(group: Group) -> str:
     lag = f"  lag {sum(lags):,}" if lags else ""
     kind = "" if group.type in ("classic", "consumer") else f"  {group.type} group"
     members = len(group.members) if group.are_members_known else "not known"
+    processes = f"  processes {group.processes}" if group.processes else ""
     return (
-        f"{group.group}{kind}  {group.state}{protocol}  members {members}"
+        f"{group.group}{kind}  {group.state}{protocol}  members {members}{processes}"
         f"  coordinator {group.coordinator}{lag}"
     )
 
@@ -206,6 +216,9 @@ def members(
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
     """Show the members of a group and their partitions.
+
+    A member of a streams group is a thread, and has tasks. During a rebalance, the tasks that it
+    will have follow an arrow.
 
     \b
     kcluster group members billing
@@ -225,6 +238,9 @@ def members(
         return
     if not group.members:
         output.note(f"group {name} has no members; its state is {group.state}")
+        return
+    if group.type == STREAMS:
+        streams_group.print_tasks(group)
         return
     columns = ["MEMBER", "INSTANCE", "CLIENT", "HOST", "PARTITIONS", "ASSIGNED"]
     rows = [

@@ -6,7 +6,7 @@ import typer
 
 from kcluster.cli.commands import group
 
-HELP = """List consumer groups and share groups.
+HELP = """List consumer, share and streams groups.
 
 \b
 kcluster groups

@@ -59,7 +59,7 @@ def _show(output_format: Format, text: str, **fields: object) -> None:
 
 @app.command()
 def group(
-    name: str = argument("GROUP", "Consumer group or share group."),
+    name: str = argument("GROUP", "Consumer, share or streams group."),
     members: int | None = option(
         "--members N", "Wait until it is stable with this number of members (1 by default).", min=0
     ),
@@ -74,7 +74,7 @@ def group(
     """Wait until a group has its members, or no lag.
 
     Once the members of a group have left, Kafka knows only the topics in which it has committed.
-    --topic adds another one.
+    --topic adds another one. In a streams group, each thread of an instance is a member.
 
     \b
     kcluster wait group billing --members 2

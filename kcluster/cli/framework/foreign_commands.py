@@ -62,14 +62,10 @@ SCRIPTS: Final[dict[str, dict[str, str]]] = {
     },
     "kafka-console-producer": {"": "produce"},
     "kafka-console-consumer": {"": "consume"},
-    "kafka-consumer-groups": {
+    **{f"kafka-{type}-groups": {
         "--list": "group ls", "--describe": "group describe", "--delete": "group delete",
         "--reset-offsets": "group reset", "--members": "group members", "": "group ls",
-    },
-    "kafka-share-groups": {
-        "--list": "group ls", "--describe": "group describe", "--delete": "group delete",
-        "--reset-offsets": "group reset", "--members": "group members", "": "group ls",
-    },
+    } for type in ("consumer", "share", "streams")},
     "kafka-acls": {"--list": "acl ls", "--add": "acl add", "--remove": "acl rm", "": "acl ls"},
 }  # fmt: skip
 """For each script of Kafka: its option that selects an action, and the kcluster command for it. ""

@@ -103,6 +103,9 @@ class TopicFeeder:
     def why_not_ready(self, clients: dict[int, list[ClientConnection]]) -> str:
         """Empty when the program reads all partitions. One that begins at the end of the log would
         not see what is written earlier."""
+        for group in self.groups:
+            if group.why_not_ready:
+                return f"group {group.group} is not ready: {group.why_not_ready}"
         stable = [group for group in self.groups if group.state == "Stable"]
         assigned = {tp for group in stable for member in group.members for tp in member.partitions}
         for tp in self._all():

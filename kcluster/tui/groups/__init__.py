@@ -1,4 +1,4 @@
-"""This package watches, explains and draws consumer groups and share groups.
+"""This package watches, explains and draws consumer, share and streams groups.
 
 watch        fetches the groups, their members and their offsets
 course       computes the lag of a group, its rate, and when it will have caught up

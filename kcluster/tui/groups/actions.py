@@ -16,7 +16,7 @@ from kcluster.client.admin import GROUPS_MS, Admin
 from kcluster.client.positions import position
 from kcluster.client.resetting import new_offsets, refuse_active
 from kcluster.client_core.places import From, Place
-from kcluster.client_core.results import GroupMember
+from kcluster.client_core.results import STREAMS, GroupMember
 from kcluster.tui.client_actions import client_action, command_line, do_if_confirmed
 from kcluster.tui.groups.members import MEMBERS_MAX, StartedMember, StartedMembers
 from kcluster.tui.groups.watch import WatchedGroup
@@ -186,6 +186,10 @@ def delete(host: Host, group: WatchedGroup) -> None:
 def add_member(host: Host, members: StartedMembers, group: WatchedGroup | None) -> None:
     """Ask for the kind of a new member, and start it."""
     topics = list(by_topic(group.partitions)) if group is not None else []
+    if group is not None and group.listing.type == STREAMS:
+        # Only Kafka Streams can join it. A consumer would turn an empty one into another type.
+        _ask_for_member(host, members, "", " ".join(topics))
+        return
     if group is None or not topics:
         # The form starts members of consumer groups.
         _ask_for_member(host, members, "" if group is None or group.is_shared else group.name)

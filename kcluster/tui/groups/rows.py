@@ -6,12 +6,12 @@ import textwrap
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from kcluster.basics.model import TopicPartition, counted
-from kcluster.client_core.results import GroupMember
+from kcluster.basics.model import TopicPartition, counted, process_name
+from kcluster.client_core.results import NOT_READY, GroupMember, Tasks
 from kcluster.core.rebalance_texts import range_text, span_text
 from kcluster.tui.groups.course import CELL_MS, Course
 from kcluster.tui.groups.watch import REBALANCES, GroupWatch, WatchedGroup
-from kcluster.tui.groups.why import deleted, idle, name, why
+from kcluster.tui.groups.why import deleted, idle, is_idle, name, why
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import (
     Line,
@@ -55,7 +55,7 @@ def state(group: WatchedGroup) -> tuple[str, str]:
     """The state as a word, and its style."""
     if group.state in REBALANCES:
         return "rebalances", "warn"
-    if group.state == "NotReady":
+    if group.state == NOT_READY:
         return "not ready", "warn"
     return group.state.lower(), {"Stable": "good", "Empty": "dim"}.get(group.state, "bad")
 
@@ -105,6 +105,8 @@ def summary(
         f"coordinator: broker {group.coordinator}",
         f"protocol: {clean(group.listing.type) or 'classic'}",
     ]
+    if group.described is not None and (processes := group.described.processes):
+        facts[0] += f" in {counted(processes, 'process')}"
     if assignor and width >= ASSIGNOR_FROM:
         facts.append(f"assignor: {assignor}")
     rows: list[Line] = [
@@ -152,6 +154,8 @@ class GroupRow(NamedTuple):
     """In a row below a partition of a share group: some of its records in flight."""
     more: int = 0
     """In the last of these rows: how many further ranges have no row."""
+    tasks: Tasks | None = None
+    """In the row below a member of a streams group: its tasks."""
 
 
 def by_member(group: WatchedGroup) -> list[GroupRow]:
@@ -161,6 +165,8 @@ def by_member(group: WatchedGroup) -> list[GroupRow]:
     rows = []
     for member in group.members:
         rows.append(GroupRow(member, partitions=member.partitions))
+        if member.tasks is not None:
+            rows.append(GroupRow(member, tasks=member.tasks))
         rows += [GroupRow(member, tp) for tp in member.partitions]
     owners = group.owners()
     free = [tp for tp in group.partitions if tp not in owners]
@@ -226,6 +232,8 @@ def line(
     wide = _name_width(width, longest)
     if group.is_shared and (row.tp is None or row.records is not None or row.more):
         return _shared_line(row, group, wide)
+    if row.member is not None and row.tasks is not None:
+        return _tasks_line(row.member, row.tasks)
     if row.tp is None:
         return _member_line(row, group, wide)
     tp, course = row.tp, group.course
@@ -255,14 +263,24 @@ def _member_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
     course, member, own = group.course, row.member, row.partitions
     who, style = ("no member", "warn") if member is None else (name(member), "title")
     host = f"  {clean(member.host)}" if member is not None and member.host else ""
-    facts = f"  {counted(len(own), 'partition')}{host}" if own else f"  idle{host}"
+    works = member is None or not is_idle(member)
+    facts = f"  {counted(len(own), 'partition')}{host}" if works else f"  idle{host}"
     taken = max(0, min(width_of(facts) - 2 * OFFSET, wide - width_of(who)))
     text = Row().add(left(who, wide - taken), style)
-    text.add(left(facts, 2 * OFFSET + taken), "" if own else "warn")
+    text.add(left(facts, 2 * OFFSET + taken), "" if works else "warn")
     lags = [lag for tp in own if (lag := course.lag_of(tp)) is not None]
     lag = sum(lags) if lags else None
     text.add(right(figures.count(lag), LAG), "warn" if lag else "")
     text.add(right(rate(course.read_of(*own) if own else 0), RATE))
+    return text.line()
+
+
+def _tasks_line(member: GroupMember, tasks: Tasks) -> Line:
+    text = Row().add("  process ", "dim").add(clean(process_name(member.process_id)))
+    roles = {"active": tasks.active, "standby": tasks.standby, "warm-up": tasks.warmup}
+    for role, names in roles.items():
+        if names:
+            text.add(f"   {role} ", "dim").add(clean(" ".join(names)))
     return text.line()
 
 

@@ -1,4 +1,4 @@
-"""Watches the consumer groups and share groups of a cluster, for the pages that show them.
+"""Watches the consumer, share and streams groups of a cluster, for the pages that show them.
 
 GroupFeed    asks the coordinators, in the thread of a page
 GroupWatch   has what is known of all groups; the pages share it

@@ -7,7 +7,7 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition, counted, deleted_unread, member_name
 from kcluster.client_core.group_types import KNOWN_TYPES
-from kcluster.client_core.results import GroupMember
+from kcluster.client_core.results import NOT_READY, GroupMember, Tasks
 from kcluster.tui.groups.watch import GroupWatch, WatchedGroup
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import clean
@@ -44,9 +44,9 @@ def _no_leader(group: WatchedGroup, watch: GroupWatch) -> str | None:
 
 def _not_ready(group: WatchedGroup, watch: GroupWatch) -> str | None:
     """The state of a streams group whose topology cannot be set up (KIP-1071)."""
-    if group.state != "NotReady":
-        return None
-    return "it is not ready: topics of its topology are missing or have the wrong partitions"
+    if group.described is None or not group.described.why_not_ready:
+        return "it is not ready" if group.state == NOT_READY else None
+    return f"it is not ready: {group.described.why_not_ready}"
 
 
 def _rebalance(group: WatchedGroup, watch: GroupWatch) -> str | None:
@@ -149,12 +149,15 @@ def _speed(group: WatchedGroup) -> str:
         return rates
     working = sum(1 for each in group.members if each.partitions)
     partitions = sum(len(each.partitions) for each in group.members)
+    tasks = sum(len(each.tasks.active) for each in group.members if each.tasks)
+    # A task reads a partition of several topics, and cannot be split.
+    count, unit = (tasks, "task") if tasks else (partitions, "partition")
     if group.is_shared:
         advice = "more members can help, also more than there are partitions"
-    elif working < partitions:
-        advice = f"more members can help: {counted(working, 'member')} for {partitions} partitions"
+    elif working < count:
+        advice = f"more members can help: {counted(working, 'member')} for {count} {unit}s"
     else:
-        advice = "more members cannot help: each partition has one"
+        advice = f"more members cannot help: each {unit} has one"
     return f"{rates}; {advice}"
 
 
@@ -164,14 +167,21 @@ def deleted(group: WatchedGroup) -> str:
     return f"{deleted_unread(sum(counts.values()))}: {names(sorted(counts))}" if counts else ""
 
 
+def is_idle(member: GroupMember) -> bool:
+    """A member of a streams group that has only standby tasks still works."""
+    return not member.partitions and member.tasks in (None, Tasks())
+
+
 def idle(group: WatchedGroup) -> str:
     """Why some members have no partitions; "" if all have some."""
     members = group.members
-    without = sum(1 for each in members if not each.partitions)
-    if not without or group.rebalances_since_ms is not None:
+    without = sum(1 for each in members if is_idle(each))
+    if not without or group.rebalances_since_ms is not None or group.state == NOT_READY:
         return ""
     assigned = sum(len(each.partitions) for each in members)
     verb = "has" if without == 1 else "have"
+    if members[0].tasks is not None:
+        return f"{without} of {len(members)} members {verb} no task"
     if assigned == len(members) - without:
         return (
             f"{counted(assigned, 'partition')}, so {without} of {len(members)} members {verb} none"

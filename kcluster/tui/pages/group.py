@@ -190,6 +190,8 @@ class OneGroup(GroupPage[GroupRow]):
     def key_of(self, row: GroupRow) -> Hashable:
         if row.records is not None or row.more:
             return row.tp, row.records and row.records.first_offset
+        if row.member is not None and row.tasks is not None:
+            return row.member.member, "tasks"
         return row.tp or (row.member.member if row.member is not None else None)
 
     def text_of(self, row: GroupRow) -> str:

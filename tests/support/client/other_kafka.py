@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from msgspec.structs import replace
+
 from kcluster.basics.model import TopicPartition
 from kcluster.client import Admin
 from kcluster.client.runners.driver import Arrived
@@ -30,6 +32,16 @@ BODY_AT = 14
 """Where the client id begins in the frame of a request."""
 
 
+def _streams_group() -> st.DescribedGroup:
+    parts = [
+        st.Subtopology("0", source_topics=["orders"]),
+        st.Subtopology("1", repartition_source_topics=[TopicInfo("by-key")]),
+    ]
+    tasks = st.Assignment([TaskIds("0", [0]), TaskIds("1", [2])], [TaskIds("1", [0])])
+    member = st.Member("m-3", process_id="process-1", assignment=tasks, target_assignment=tasks)
+    return st.DescribedGroup(group_state="Stable", topology=st.Topology(0, parts), members=[member])
+
+
 class OtherKafka(Coordinated):
     is_ours = False
     bootstrap = "other:9092"
@@ -43,6 +55,8 @@ class OtherKafka(Coordinated):
         self.errors: dict[str | TopicPartition, ErrorCode] = {}
         """The errors of OffsetFetch, for groups and for partitions."""
         self.commits = 0
+        self.streams = _streams_group()
+        """The description of each streams group."""
         self._arrived: list[Any] = []
 
     def admin(self) -> Admin:
@@ -105,21 +119,7 @@ class OtherKafka(Coordinated):
         return lt.ListTransactionsResponse(transaction_states=states)
 
     def _StreamsGroupDescribeRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
-        parts = [
-            st.Subtopology("0", source_topics=["orders"]),
-            st.Subtopology("1", repartition_source_topics=[TopicInfo("by-key")]),
-        ]
-        tasks = st.Assignment([TaskIds("0", [0]), st.TaskIds("1", [2])], [st.TaskIds("1", [0])])
-        member = st.Member("m-3", assignment=tasks, target_assignment=tasks)
-        groups = [
-            st.DescribedGroup(
-                group_id=name,
-                group_state="Stable",
-                topology=st.Topology(0, parts),
-                members=[member],
-            )
-            for name in request.group_ids
-        ]
+        groups = [replace(self.streams, group_id=name) for name in request.group_ids]
         return st.StreamsGroupDescribeResponse(groups=groups)
 
     def _OffsetFetchRequest(self, broker: int, request: Any) -> Any:  # noqa: N802

@@ -1,0 +1,94 @@
+"""What Admin makes of the description of a streams group (KIP-1071): its tasks and topics."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable, Sequence
+
+from msgspec.structs import replace
+
+from kcluster.basics.model import TopicPartition
+from kcluster.client_core import results as r
+from kcluster.client_core.admin import Operation
+from kcluster.client_core.member import CLASSIC
+from kcluster.client_core.operations import described, leaders_in
+from kcluster.errors import ErrorCode
+from kcluster.wire.messages import streams_group_describe as st
+from kcluster.wire.messages.streams_group_heartbeat import TaskIds
+
+
+def topology_of(group: st.DescribedGroup) -> list[r.Subtopology]:
+    """The subtopologies, sorted by their ids."""
+    parts = group.topology.subtopologies if group.topology is not None else None
+    return [
+        r.Subtopology(
+            each.subtopology_id,
+            sorted([*each.source_topics, *(t.name for t in each.repartition_source_topics)]),
+            sorted(topic.name for topic in each.state_changelog_topics),
+        )
+        for each in sorted(parts or (), key=_by_number)
+    ]
+
+
+def _by_number(part: st.Subtopology | TaskIds) -> tuple[int, str]:
+    """Kafka Streams numbers its subtopologies, but their ids are strings in the protocol."""
+    return len(part.subtopology_id), part.subtopology_id
+
+
+def member_of(
+    identity: tuple[str, str | None, str, str], member: st.Member, topology: Sequence[r.Subtopology]
+) -> r.GroupMember:
+    """`identity` has the first fields of the result."""
+    topics = {each.id: each.reads for each in topology}
+
+    def read_by(assignment: st.Assignment) -> list[TopicPartition]:
+        """An active task reads the partition with its number in each topic of its subtopology."""
+        return sorted(
+            TopicPartition(topic, index)
+            for tasks in assignment.active_tasks
+            for topic in topics.get(tasks.subtopology_id, ())
+            for index in tasks.partitions
+        )
+
+    own, target = member.assignment, member.target_assignment
+    return r.GroupMember(
+        *identity, read_by(own), member.member_epoch, read_by(target),
+        CLASSIC if member.is_classic else r.STREAMS, member.process_id, _tasks(own), _tasks(target),
+    )  # fmt: skip
+
+
+def _tasks(assignment: st.Assignment) -> r.Tasks:
+    def names(tasks: Iterable[TaskIds]) -> list[str]:
+        ordered = sorted(tasks, key=_by_number)
+        return [f"{t.subtopology_id}_{index}" for t in ordered for index in sorted(t.partitions)]
+
+    roles = assignment.active_tasks, assignment.standby_tasks, assignment.warmup_tasks
+    return r.Tasks(*map(names, roles))
+
+
+def with_topics(groups: list[r.Group]) -> Operation[list[r.Group]]:
+    """Complete these groups with what only Metadata tells: which topics a group that is not ready
+    lacks, and which partitions its tasks really read. The topics of one subtopology may differ in
+    their numbers of partitions, as in a merge of two streams."""
+    unclear = {
+        group.group: {name for each in group.topology for name in (*each.reads, *each.changelogs)}
+        for group in groups
+        if group.state == r.NOT_READY or any(len(each.reads) > 1 for each in group.topology)
+    }
+    if not any(unclear.values()):
+        return groups
+    response = yield from described(sorted(set().union(*unclear.values())))
+    unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    missing = {topic.name for topic in response.topics if topic.error_code == unknown}
+    existing = leaders_in(response)
+
+    def completed(group: r.Group) -> r.Group:
+        lacking = unclear[group.group] & missing if group.state == r.NOT_READY else ()
+        members = [_within(each, existing) for each in group.members]
+        return replace(group, members=members, missing_topics=sorted(lacking))
+
+    return [completed(group) if group.group in unclear else group for group in groups]
+
+
+def _within(member: r.GroupMember, existing: Container[TopicPartition]) -> r.GroupMember:
+    own = [tp for tp in member.partitions if tp in existing]
+    return replace(member, partitions=own, target=[tp for tp in member.target if tp in existing])
