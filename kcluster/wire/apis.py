@@ -75,7 +75,7 @@ class Api(msgspec.Struct, frozen=True):
 
 @functools.cache
 def _message_class(api_key: int, suffix: str) -> type[Message]:
-    api = CLIENT_APIS[api_key]
+    api = APIS[api_key]
     module = importlib.import_module(f"kcluster.wire.messages.{api.module}")
     found: type[Message] = getattr(module, api.name + suffix)
     return found
@@ -187,22 +187,24 @@ APIS: Final[dict[int, Api]] = {
         _api(77, "ShareGroupDescribe", "1", 0),
         _api(78, "ShareFetch", "1-2", 0),
         _api(79, "ShareAcknowledge", "1-2", 0),
+        _api(
+            88, "StreamsGroupHeartbeat", "0-1", 0,
+            note="a change leads to a new assignment at once",
+        ),
+        _api(89, "StreamsGroupDescribe", "0-1", 0),
         _api(90, "DescribeShareGroupOffsets", "0-1", 0),
         _api(91, "AlterShareGroupOffsets", "0", 0),
         _api(92, "DeleteShareGroupOffsets", "0", 0),
+        _api(
+            93, "StreamsGroupTopologyDescriptionUpdate", "0", 0,
+            note="the same response as from Kafka without a plugin for descriptions",
+        ),
     )
 }
 # fmt: on
 """The supported APIs, by key."""
 
-CLIENT_APIS: Final = APIS | {
-    88: _api(88, "StreamsGroupHeartbeat", "0-1", 0),
-    89: _api(89, "StreamsGroupDescribe", "0-1", 0),
-    93: _api(93, "StreamsGroupTopologyDescriptionUpdate", "0", 0),
-}
-"""The APIs that the client can call, by key. It sends the additional ones only to other Kafkas."""
-
-_BY_NAME: Final = {api.name: api for api in CLIENT_APIS.values()}
+_BY_NAME: Final = {api.name: api for api in APIS.values()}
 
 
 class ApiMessage(Message, gc=False):
@@ -221,4 +223,4 @@ class ApiMessage(Message, gc=False):
 
 def api_of(message: Any) -> Api:
     """The API of a request or a response."""
-    return CLIENT_APIS[message.KEY]
+    return APIS[message.KEY]

@@ -70,9 +70,7 @@ class BrokerContext(msgspec.Struct, eq=False, dict=True):
     def may_read(self, call: Call, turn: Turn) -> Callable[[str], bool]:
         """Which topics ACLs let a client read. A refusal is reported."""
         return (
-            (lambda _: True)
-            if self.authorization is None
-            else self.authorization.may_read(call, turn)
+            (lambda _: True) if self.authorization is None else self.authorization.may(call, turn)
         )
 
     # The code of the following parts is imported for the first share group or transaction, because

@@ -13,6 +13,8 @@ from random import Random
 from typing import TYPE_CHECKING, TypeVar
 
 from kcluster.basics.model import OFFSETS_TOPIC
+from kcluster.config.groups import RACK_TAGS
+from kcluster.config.values import items
 from kcluster.core.broker.coordinator_topic import CoordinatorTopic
 from kcluster.core.coordinators.groups.sessions import Sessions, SessionsExpired
 from kcluster.core.metadata.image import GROUP_RESOURCE
@@ -24,7 +26,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.forwards import Forwards
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.state import BrokerState
-    from kcluster.core.coordinators.groups.settings import GroupSettings
+    from kcluster.core.coordinators.groups.settings import GroupSettings, StreamsSettings
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.coordinators.groups.share import table as share_table
     from kcluster.core.coordinators.groups.share.group import ShareGroup
@@ -173,6 +175,7 @@ class Groups(CoordinatorTopic["GroupShard"]):
             max_size=number("group.max.size"),
             commit_timeout_ms=number("offsets.commit.timeout.ms"),
             retention_ms=number("offsets.retention.minutes") * 60_000,
+            streams_of=self._streams_settings,
             consumer_session_timeout_ms=bounded("session.timeout.ms"),
             consumer_heartbeat_interval_ms=bounded("heartbeat.interval.ms"),
             consumer_max_size=number("group.consumer.max.size"),
@@ -182,6 +185,28 @@ class Groups(CoordinatorTopic["GroupShard"]):
             migration_policy=text("group.consumer.migration.policy"),
             own_session_timeout_ms=own("session.timeout.ms"),
             own_heartbeat_interval_ms=own("heartbeat.interval.ms"),
+        )
+
+    def _streams_settings(self, group_id: str) -> StreamsSettings:
+        from kcluster.core.coordinators.groups.settings import StreamsSettings  # noqa: PLC0415
+
+        settings = self._state.settings
+        own = self._state.image.configs.get((GROUP_RESOURCE, group_id), {})
+
+        def number(name: str) -> int:
+            return settings.group_int(f"streams.{name}", own)
+
+        session_ms, heartbeat_ms = number("session.timeout.ms"), number("heartbeat.interval.ms")
+        return StreamsSettings(
+            session_ms,
+            # A broker accepts any interval, but a member must not expire between heartbeats.
+            heartbeat_ms if heartbeat_ms < session_ms else session_ms // 3,
+            number("initial.rebalance.delay.ms"),
+            number("num.standby.replicas"),
+            number("task.offset.interval.ms"),
+            number("acceptable.recovery.lag"),
+            tuple(items(own.get(RACK_TAGS, settings.text(f"group.{RACK_TAGS}")))),
+            settings.int("group.streams.max.size"),
         )
 
     # --- time and topics ------------------------------------------------------------------

@@ -20,7 +20,7 @@ import msgspec
 
 from kcluster.basics.limits import LIMITS
 from kcluster.errors import RemoteProtocolError
-from kcluster.wire.apis import API_VERSIONS, APIS, CLIENT_APIS, Api, api_of
+from kcluster.wire.apis import API_VERSIONS, APIS, Api, api_of
 from kcluster.wire.codec import varint
 from kcluster.wire.codec.encoding import size_of
 from kcluster.wire.codec.message import Message, encode_parts
@@ -94,7 +94,7 @@ def parse_response_header(
     try:
         [correlation_id] = _CORRELATION.unpack_from(frame)
         position = _CORRELATION.size
-        if CLIENT_APIS[api_key].has_flexible_response_header(api_version):
+        if APIS[api_key].has_flexible_response_header(api_version):
             position = _skip_header_tags(memoryview(frame), position)
     except (struct.error, IndexError):
         raise RemoteProtocolError("a response header is cut short") from None
@@ -123,7 +123,7 @@ def response_frame(
     """The whole frame with its length prefix, as a list of parts. `body` is the result of
     `encode_parts`."""
     size = sum(map(size_of, body))
-    if CLIENT_APIS[api_key].has_flexible_response_header(api_version):
+    if APIS[api_key].has_flexible_response_header(api_version):
         head = _FLEXIBLE_RESPONSE.pack(size + 5, correlation_id)
     else:
         head = _PLAIN_RESPONSE.pack(size + 4, correlation_id)

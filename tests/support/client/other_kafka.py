@@ -11,7 +11,7 @@ from kcluster.client import Admin
 from kcluster.client.runners.driver import Arrived
 from kcluster.client_core.exchange import broker_of_connection
 from kcluster.errors import ErrorCode
-from kcluster.wire.apis import CLIENT_APIS
+from kcluster.wire.apis import APIS
 from kcluster.wire.codec.frame import response_frame
 from kcluster.wire.codec.message import decode, encode_parts
 from kcluster.wire.messages import api_versions as av
@@ -49,7 +49,7 @@ class OtherKafka(Coordinated):
     def __init__(self, **highest: int) -> None:
         """`highest` has the highest version of APIs, or -1 for those that are missing."""
         super().__init__()
-        self.highest = {api.name: api.versions.high for api in CLIENT_APIS.values()} | highest
+        self.highest = {api.name: api.versions.high for api in APIS.values()} | highest
         self.offsets: dict[str, dict[TopicPartition, tuple[int, str]]] = {}
         """(offset, metadata) by group and partition."""
         self.errors: dict[str | TopicPartition, ErrorCode] = {}
@@ -71,7 +71,7 @@ class OtherKafka(Coordinated):
         pass
 
     def send(self, broker_id: int, frame: bytes) -> bool:
-        api, version = CLIENT_APIS[int.from_bytes(frame[4:6])], int.from_bytes(frame[6:8])
+        api, version = APIS[int.from_bytes(frame[4:6])], int.from_bytes(frame[6:8])
         assert version <= self.highest[api.name]
         position = BODY_AT + int.from_bytes(frame[12:BODY_AT]) + api.is_flexible(version)
         request = decode(api.request, frame, version, position)
@@ -105,7 +105,7 @@ class OtherKafka(Coordinated):
     def _ApiVersionsRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
         keys = [
             av.ApiVersion(api_key=key, max_version=self.highest[api.name])
-            for key, api in CLIENT_APIS.items()
+            for key, api in APIS.items()
             if self.highest[api.name] >= 0
         ]
         return av.ApiVersionsResponse(api_keys=keys)

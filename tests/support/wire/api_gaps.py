@@ -27,9 +27,6 @@ class Gap(msgspec.Struct, frozen=True):
 
 _TOKENS: Final = "kcluster has no delegation tokens (KIP-48)"
 _SHARE: Final = "used between Kafka's brokers; those of kcluster exchange this state over ZeroMQ"
-_STREAMS: Final = (
-    "kcluster has no streams groups (KIP-1071) yet; Kafka Streams works with the classic protocol"
-)
 _TELEMETRY: Final = "kcluster does not collect the metrics of clients"
 _VOTERS: Final = "kcluster has one controller, not a quorum"
 _COORDINATOR: Final = "used between Kafka's controllers, and kcluster has only one"
@@ -72,9 +69,6 @@ GAPS: Final[dict[int, Gap]] = {
         _gap(85, "WriteShareGroupState", "0-1", _SHARE),
         _gap(86, "DeleteShareGroupState", "0", _SHARE),
         _gap(87, "ReadShareGroupStateSummary", "0-1", _SHARE),
-        _gap(88, "StreamsGroupHeartbeat", "0-1", _STREAMS),
-        _gap(89, "StreamsGroupDescribe", "0-1", _STREAMS),
-        _gap(93, "StreamsGroupTopologyDescriptionUpdate", "0", _STREAMS),
         _gap(94, "UnregisterController", "0", _VOTERS),
     )
 }

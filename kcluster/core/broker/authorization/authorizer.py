@@ -12,7 +12,7 @@ or not. Topic ids are resolved to names first. An id that no topic has reaches t
 says so.
 
 **Sessions.** A request of a fetch session or a share session also reads topics that it does not
-name. So its handler checks each topic that it reads, with `may_read`.
+name. So its handler checks each topic that it reads, with `may`.
 
 **The fast path** skips this. Its connection has sent the same request before, and all of it was
 allowed. When ACLs change, all connections forget their earlier requests.
@@ -143,18 +143,18 @@ class Authorization:
             return None
         return functools.partial(self._client(connection).may, Operation.DESCRIBE, Resource.TOPIC)
 
-    def may_read(self, call: Call, turn: Turn) -> Callable[[str], bool]:
-        """Whether a client has the permission `READS_SHARED` for the topic with this name, at the
-        time at which the returned function is called."""
+    def may(self, call: Call, turn: Turn, need: Need = READS_SHARED) -> Callable[[str], bool]:
+        """Whether a client has a permission for the topic with this name, at the time at which the
+        returned function is called."""
         connection = call.connection
         if connection.number < 0 or self._authorizer.is_super_user(connection.user):
             return lambda _: True
         client = self._client(connection)
 
         def allows(name: str) -> bool:
-            is_allowed = client.has(READS_SHARED, name)
+            is_allowed = client.has(need, name)
             if not is_allowed:
-                client.report(self._refusals, READS_SHARED, name, turn)
+                client.report(self._refusals, need, name, turn)
             return is_allowed
 
         return allows
@@ -314,7 +314,7 @@ def _respond(call: Call, request: Message, response: Message, turn: Turn) -> Non
 def _is_needed(need: Need, request: Message, version: int) -> bool:
     """Whether a request in this version needs the permission at all."""
     if need is READS_SHARED or (isinstance(request, FetchRequest) and request.uses_session):
-        return False  # the handler checks it, with `Authorization.may_read`
+        return False  # the handler checks it, with `Authorization.may`
     field = _field_of(type(request), need.field)
     if field is not None and (
         version not in field.versions or getattr(request, field.name) is None

@@ -116,6 +116,10 @@ def _topics_within(thing: Struct) -> Iterator[str]:
         value = getattr(thing, field)
         if field == "topic_name":
             yield value
+        elif field in ("source_topics", "repartition_sink_topics"):  # of a subtopology
+            yield from value
+        elif field in ("repartition_source_topics", "state_changelog_topics"):
+            yield from (topic.name for topic in value)
         for each in value if isinstance(value, list) else [value]:
             if isinstance(each, Struct):
                 yield from _topics_within(each)

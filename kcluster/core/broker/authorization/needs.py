@@ -123,9 +123,14 @@ _ALTERS_CONFIGS: Final = Needs(
 _NOTHING: Final = Needs()
 
 READS_SHARED: Final = Need(READ, TOPIC, "topics")
-"""The only permission that handlers check themselves. A share session or a fetch session keeps
-partitions that its requests no longer name, so the permission is checked each time before records
-are read, acquired or acknowledged."""
+"""Handlers check this permission themselves. A share session or a fetch session keeps partitions
+that its requests no longer name, so the permission is checked each time before records are read,
+acquired or acknowledged."""
+
+SEES_TOPICS: Final = Need(DESCRIBE, TOPIC, "topics")
+CREATES_TOPICS: Final = Need(CREATE, TOPIC, "topics", instead=CREATE)
+"""StreamsGroupHeartbeat checks these two itself: for the topics of a topology, and for the internal
+topics that the group lacks."""
 
 NEEDS: Final[dict[str, Needs]] = {
     "Produce": Needs(
@@ -166,7 +171,7 @@ NEEDS: Final[dict[str, Needs]] = {
     "ListGroups": Needs(shown=(Need(DESCRIBE, GROUP, "groups", instead=DESCRIBE),)),
     "SaslHandshake": _NOTHING,
     "ApiVersions": _NOTHING,
-    "CreateTopics": Needs(Need(CREATE, TOPIC, "topics", instead=CREATE)),
+    "CreateTopics": Needs(CREATES_TOPICS),
     "DeleteTopics": Needs(
         Need(DELETE, TOPIC, "topics", only_unknown=True),
         Need(DELETE, TOPIC, "topics", instead=DELETE, only_missing=True),
@@ -239,6 +244,8 @@ NEEDS: Final[dict[str, Needs]] = {
     "ShareGroupDescribe": _DESCRIBES_MEMBERS,
     "ShareFetch": Needs(Need(READ, GROUP, "group_id"), READS_SHARED),
     "ShareAcknowledge": Needs(Need(READ, GROUP, "group_id"), READS_SHARED),
+    "StreamsGroupHeartbeat": _GROUP_MEMBER,
+    "StreamsGroupDescribe": _DESCRIBES_MEMBERS,
     "DescribeShareGroupOffsets": Needs(
         Need(DESCRIBE, GROUP, "groups"),
         Need(DESCRIBE, TOPIC, "groups.topics"),
@@ -246,4 +253,5 @@ NEEDS: Final[dict[str, Needs]] = {
     ),
     "AlterShareGroupOffsets": Needs(Need(READ, GROUP, "group_id"), Need(READ, TOPIC, "topics")),
     "DeleteShareGroupOffsets": Needs(Need(DELETE, GROUP, "group_id"), Need(READ, TOPIC, "topics")),
+    "StreamsGroupTopologyDescriptionUpdate": _GROUP_MEMBER,
 }

@@ -9,5 +9,6 @@ the group and stores its state there. Begin with `shard.py`, which has the group
     offsets, commits, records        committed offsets; the records of groups and offsets
     handovers, tracing               traces that explain a rebalance
     consumer/                        groups of the consumer protocol (KIP-848)
+    streams/                         streams groups (KIP-1071), which build on `consumer/`
     share/                           share groups (KIP-932)
 """

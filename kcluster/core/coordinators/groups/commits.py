@@ -12,14 +12,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
-from kcluster.basics.model import TopicId
 from kcluster.core.coordinators.groups import rebalance
+from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
 from kcluster.core.coordinators.groups.group import ClassicMember, Group
 from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
 from kcluster.errors import ApiError, ErrorCode
 
 if TYPE_CHECKING:
-    from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
     from kcluster.core.coordinators.groups.consumer.member import ConsumerMember
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.coordinators.shard import Done
@@ -54,12 +53,11 @@ def commit(
 
     Raises ApiError when the member may not commit. `missing` is the error when the request has a
     generation but the group does not exist. `version` is that of the OffsetCommit request."""
-    consumer_group = shard.find_consumer(group_id)
-    if consumer_group is not None:
-        _check_consumer(shard, consumer_group, member_id, generation, entries, version)
-        shard.commit_offsets(turn, consumer_group, entries, done)
+    group = shard.find_any(group_id)
+    if isinstance(group, ConsumerGroup):
+        _check_consumer(shard, group, member_id, generation, entries, version)
+        shard.commit_offsets(turn, group, entries, done)
         return
-    group = shard.find(group_id)
     if group is None:
         if generation >= 0:
             raise ApiError(missing)
@@ -142,10 +140,10 @@ def _check_consumer(
     partitions: Iterable[TopicAndPartition],
     version: int,
 ) -> None:
-    """Raises ApiError when a member of the consumer protocol may not commit these partitions.
+    """Raises ApiError when a member of a consumer or streams group may not commit these partitions.
 
     In its current epoch it may commit all partitions. In an older epoch it may commit those that it
-    has had since then without interruption (KIP-1251)."""
+    has had since then without interruption (KIP-1251, STR-2)."""
     if epoch < 0 and group.is_empty:
         return
     member = group.find(member_id)
@@ -153,11 +151,13 @@ def _check_consumer(
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION)
     if epoch == member.epoch:
         return
-    topics = shard.image().topics
-    held = {**member.assigned, **member.revoking}
-    for topic, index in partitions:
-        part = (TopicId(topics[topic].id), index) if topic in topics else None
-        since = held.get(part) if part is not None else None
+    held: dict[TopicAndPartition, int] = {
+        partition: since
+        for part, since in (*member.assigned.items(), *member.revoking.items())
+        for partition in group.partitions_of([part], shard.image())
+    }
+    for partition in partitions:
+        since = held.get(partition)
         if epoch > member.epoch or since is None or epoch < since:
             raise ApiError(_stale(member))
 
@@ -165,8 +165,8 @@ def _check_consumer(
 def check_fetch(shard: GroupShard, group_id: str, member_id: str | None, epoch: int) -> None:
     """Raises ApiError when a member may not fetch offsets, because its epoch is not the current
     one (KIP-848)."""
-    group = shard.find_consumer(group_id)
-    if group is None or (member_id is None and epoch < 0):
+    group = shard.find_any(group_id)
+    if not isinstance(group, ConsumerGroup) or (member_id is None and epoch < 0):
         return
     member = group.find(member_id or "")
     if epoch != member.epoch:

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Final
 from kcluster.basics.limits import LIMITS
 from kcluster.core.coordinators.groups import rebalance, records, tracing
 from kcluster.core.coordinators.groups.consumer import classic, conversion
+from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
 from kcluster.core.coordinators.groups.consumer.patterns import Sees
 from kcluster.core.coordinators.groups.group import (
     ClassicMember,
@@ -71,9 +72,11 @@ def join(
     rebalance_ms = request.rebalance_timeout_ms if request.rebalance_timeout_ms >= 0 else session_ms
     protocols = tuple((each.name, bytes(each.metadata)) for each in request.protocols)
     terms = Terms(client_id, client_host, session_ms, rebalance_ms, protocols)
-    consumer_group = shard.find_consumer(request.group_id)
-    if consumer_group is not None:
+    consumer_group = shard.find_any(request.group_id)
+    if isinstance(consumer_group, ConsumerGroup):
         if not consumer_group.is_empty:
+            if consumer_group.TYPE != ConsumerGroup.TYPE:
+                raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
             requires_id = version >= REQUIRES_ID_VERSION
             classic.join(
                 shard, consumer_group, request, terms, turn, respond, sees, requires_id=requires_id

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
-from kcluster.core.coordinators.groups.consumer import records as consumer_records
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
+from kcluster.core.coordinators.groups.consumer.records import records_of
 from kcluster.core.coordinators.groups.group import ClassicMember, Group, GroupState
 from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
-from kcluster.wire.records import consumer_group_records as consumer
 from kcluster.wire.records.batches import Record
 from kcluster.wire.records.group_records import (
     SHARE_TYPES,
+    STREAMS_TYPES,
     GroupMetadataKey,
     GroupMetadataValue,
     MemberMetadata,
@@ -125,10 +125,16 @@ def replay(
         case _ if key.KEY in SHARE_TYPES:
             shard.share_table().replay(key, value)
         case _:
+            kind = ConsumerGroup
+            if key.KEY in STREAMS_TYPES:
+                from kcluster.core.coordinators.groups.streams.group import StreamsGroup  # noqa: PLC0415 - rare
+
+                kind = StreamsGroup
+            # Offsets that come first in a compacted log have made the group a classic one (STR-3).
             group = _known(shard, key.group_id)
-            if not isinstance(group, ConsumerGroup):
-                group = shard.groups[group.id] = ConsumerGroup(group.id, group.offsets)
-            consumer_records.replay(group, cast(consumer.Key, key), cast(consumer.Value, value))
+            if type(group) is not kind:
+                group = shard.groups[group.id] = kind(group.id, group.offsets)
+            records_of(kind.TYPE).replay(group, key, value)
 
 
 def _known(shard: GroupTable, group_id: str) -> Group | ConsumerGroup:

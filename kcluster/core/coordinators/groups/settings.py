@@ -2,7 +2,23 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import msgspec
+
+
+class StreamsSettings(msgspec.Struct, frozen=True):
+    """The settings of one streams group: its own ones, or else those of the broker."""
+
+    session_timeout_ms: int = 45_000
+    heartbeat_interval_ms: int = 5_000
+    initial_rebalance_delay_ms: int = 0
+    standby_replicas: int = 0
+    task_offset_interval_ms: int = 60_000
+    acceptable_recovery_lag: int = 10_000
+    rack_tags: tuple[str, ...] = ()
+    """The client tags that each member should have."""
+    max_size: int = 2**31 - 1
 
 
 class GroupSettings(msgspec.Struct, frozen=True):
@@ -16,6 +32,8 @@ class GroupSettings(msgspec.Struct, frozen=True):
     commit_timeout_ms: int = 5_000
     retention_ms: int = 604_800_000
     """How long offsets are kept that no member uses."""
+
+    streams_of: Callable[[str], StreamsSettings] = lambda group_id: StreamsSettings()
 
     consumer_session_timeout_ms: int = 45_000
     """This and all following settings apply to groups of the consumer protocol."""

@@ -19,7 +19,7 @@ from kcluster.core.coordinators.groups import rebalance, records
 from kcluster.core.coordinators.groups.consumer import transitions
 from kcluster.core.coordinators.groups.consumer.clocks import stop_all as stop_clocks
 from kcluster.core.coordinators.groups.consumer.group import Clock, ConsumerGroup
-from kcluster.core.coordinators.groups.consumer.records import group_tombstones
+from kcluster.core.coordinators.groups.consumer.records import records_of
 from kcluster.core.coordinators.groups.group import ClassicMember, Group, GroupState, PendingMember
 from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
 from kcluster.core.coordinators.groups.table import AnyGroup, GroupTable
@@ -106,7 +106,7 @@ class GroupShard(GroupTable):
         `are_others`: topics were created or deleted, so groups with patterns have to check, too."""
         for group in self.consumer_groups():
             if (are_others and group.facts.patterns) or not topics.isdisjoint(
-                group.subscribed_topics()
+                group.watched_topics()
             ):
                 group.is_stale = True
         if self.shares is not None:
@@ -174,7 +174,7 @@ class GroupShard(GroupTable):
             records.offset_tombstone(group.id, partition, turn.wall_ms) for partition in partitions
         ]
         if isinstance(group, ConsumerGroup):
-            batch += encoded(group_tombstones(group), turn.wall_ms)
+            batch += encoded(records_of(group.TYPE).group_tombstones(group), turn.wall_ms)
         else:
             batch.append(records.group_tombstone(group.id, turn.wall_ms))
         base_offset = self.append(turn, batch, done)

@@ -82,6 +82,7 @@ class GroupTable(Shard):
         return [group for group in self.groups.values() if isinstance(group, Group)]
 
     def consumer_groups(self) -> list[ConsumerGroup]:
+        """The consumer groups and the streams groups."""
         return [group for group in self.groups.values() if isinstance(group, ConsumerGroup)]
 
     def group(self, group_id: str) -> Group:
@@ -133,7 +134,7 @@ class GroupTable(Shard):
     def find_consumer(self, group_id: str) -> ConsumerGroup | None:
         """The group of this id, if it uses the consumer protocol."""
         group = self.find_any(group_id)
-        return group if isinstance(group, ConsumerGroup) else None
+        return group if type(group) is ConsumerGroup else None
 
     def new_id(self) -> str:
         """A new member id, in the text form of a UUID."""

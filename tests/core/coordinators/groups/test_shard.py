@@ -195,7 +195,7 @@ def test_tombstones_delete_earlier_records() -> None:
 def test_records_of_other_group_protocols_are_skipped() -> None:
     key = encode_key(OffsetCommitKey("g", *PLACE))
     shard = loaded(
-        Record(b"whatever", b"\x00\x11whatever"),
+        Record(b"whatever", b"\x00\x63whatever"),
         Record(b"x", None),
         Record(encode_value(OffsetCommitValue(offset=5)), key),
     )

@@ -165,7 +165,7 @@ def sync(
         raise ApiError(ErrorCode.REBALANCE_IN_PROGRESS)
     clocks.stop(shard, group, member.id, ClockKind.SYNC)
     transitions.renew_session(shard, group, member, turn)
-    assignment = encode_assignment(conversion.partitions_of(member.assigned, shard.image()))
+    assignment = encode_assignment(group.partitions_of(member.assigned, shard.image()))
 
     def done(later: Turn, error: ErrorCode) -> None:
         response = SyncGroupResponse(error_code=error)

@@ -32,8 +32,8 @@ from kcluster.core.coordinators.groups.consumer.member import ClassicTerms, Cons
 from kcluster.core.coordinators.groups.consumer.records import (
     current_entry,
     epoch_entry,
-    group_tombstones,
     member_entry,
+    records_of,
     target_entry,
     target_epoch_entry,
 )
@@ -60,29 +60,38 @@ DOWNGRADING: Final = frozenset({"bidirectional", "downgrade"})
 """The values of `group.consumer.migration.policy` that allow each conversion."""
 
 
-def draft_of(shard: GroupTable, group_id: str, turn: Turn, *, creates: bool) -> Draft:
-    """A draft for changes of a consumer group. If `creates`, the group is created when it does not
-    exist, and a classic group is converted if that is allowed. Raises ApiError with
+def draft_of(
+    shard: GroupTable,
+    group_id: str,
+    turn: Turn,
+    *,
+    creates: bool,
+    kind: type[ConsumerGroup] = ConsumerGroup,
+) -> Draft:
+    """A draft for changes of a group of the class `kind`. If `creates`, the group is created when
+    it does not exist, and a classic group is converted if that is allowed. Raises ApiError with
     GROUP_ID_NOT_FOUND."""
     found = shard.find_any(group_id)
-    if isinstance(found, ConsumerGroup):
+    if isinstance(found, ConsumerGroup) and type(found) is kind:
         return Draft(shard, found)
-    if not creates:
-        text = f"Group {group_id} is not a consumer group."
-        if found is None:
-            text = f"Consumer group {group_id} not found."
-        raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, text)
-    if found is None:
+    group = kind(group_id, shard.offsets_of(group_id))
+    if not shard.exists(group_id):
+        if not creates:
+            text = f"{kind.TYPE.capitalize()} group {group_id} not found."
+            raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, text)
         shard.check_room_for(group_id)
-        return Draft(shard, ConsumerGroup(group_id, shard.offsets_of(group_id)))
-    group = ConsumerGroup(group_id, found.offsets)
+        return Draft(shard, group)
+    # A classic group becomes a streams group only while it has no members (KIP-1071).
+    if not (creates and isinstance(found, Group) and (found.is_empty or kind is ConsumerGroup)):
+        text = f"Group {group_id} is not a {kind.TYPE} group."
+        raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, text)
     before = [classic_records.group_tombstone(group_id, turn.wall_ms)]
     draft = Draft(shard, group, before)
     if not found.is_empty:
         _check_upgrade(shard, found)
         _take_over(draft, found, turn)
     elif found.generation:
-        draft.add(epoch_entry(group_id, found.generation, 0))
+        draft.add(draft.records.epoch_entry(shard, group, found.generation, 0))
     draft.then.append(lambda later: _end_classic(shard, found, group, later))
     return draft
 
@@ -123,7 +132,7 @@ def _take_over(draft: Draft, classic: Group, turn: Turn) -> None:
     generation = classic.generation
     draft.add(
         *(member_entry(group.id, member) for member in converted),
-        epoch_entry(group.id, generation, 0),
+        epoch_entry(draft.shard, group, generation, 0),
         *(target_entry(group.id, member.id, member.assigned) for member in converted),
         target_epoch_entry(group.id, generation, turn.wall_ms),
         *(current_entry(group.id, member) for member in converted),
@@ -213,7 +222,7 @@ def downgrade(
     classic.assigned = group.epoch
     for member in group.members.values():
         if member.id not in gone:
-            classic.add(_reverted(shard, classic, member, shard.image()))
+            classic.add(_reverted(shard, classic, member, group))
     classic.protocol = classic.choose_protocol()
     classic.state = GroupState.STABLE
     _replace(shard, group, classic, turn, done)
@@ -228,7 +237,7 @@ def downgrade(
 
 
 def _reverted(
-    shard: GroupTable, classic: Group, member: ConsumerMember, image: ClusterImage
+    shard: GroupTable, classic: Group, member: ConsumerMember, group: ConsumerGroup
 ) -> ClassicMember:
     assert member.classic is not None
     reverted = ClassicMember(
@@ -242,21 +251,15 @@ def _reverted(
         member.rebalance_timeout_ms,
         member.classic.protocols,
     )
-    reverted.assignment = encode_assignment(partitions_of(member.assigned, image))
+    reverted.assignment = encode_assignment(group.partitions_of(member.assigned, shard.image()))
     return reverted
-
-
-def partitions_of(parts: Iterable[Part], image: ClusterImage) -> list[TopicPartition]:
-    """The partitions with topic names instead of ids. Deleted topics are left out."""
-    names = image.topic_names
-    return [TopicPartition(names[topic], index) for topic, index in sorted(parts) if topic in names]
 
 
 # --- groups without members ---------------------------------------------------------------
 
 
 def become_classic(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> None:
-    """Convert a consumer group without members, because a classic member joins. Raises ApiError."""
+    """Convert an empty consumer or streams group that a classic member joins. Raises ApiError."""
     assert group.is_empty
     _replace(shard, group, _empty_classic(group, turn), turn, None)
 
@@ -276,7 +279,8 @@ def _replace(
     """Put a classic group in the place of a consumer group, in the log and in the shard."""
     assignments = {member.id: member.assignment for member in classic.members.values()}
     record = classic_records.group_record(classic, assignments, turn.wall_ms)
-    shard.append(turn, [*encoded(group_tombstones(group), turn.wall_ms), record], done)
+    tombstones = records_of(group.TYPE).group_tombstones(group)
+    shard.append(turn, [*encoded(tombstones, turn.wall_ms), record], done)
     clocks.stop_all(shard, group)
     group.is_dead = True
     shard.groups[group.id] = classic

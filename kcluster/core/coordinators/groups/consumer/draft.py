@@ -1,5 +1,5 @@
-"""A decision about a consumer group. Its records are applied to the group at once, and appended to
-the log as one batch. If they cannot be appended, the group returns to its previous state.
+"""A decision about a consumer or streams group. Its records are applied to the group at once, and
+appended to the log as one batch. If that fails, the group returns to its previous state.
 
 with Draft(shard, group) as draft:
     draft.add(epoch_entry(...))         # changes the group
@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, Facts
-from kcluster.core.coordinators.groups.consumer.records import Entry, replay
+from kcluster.core.coordinators.groups.consumer.records import Entry, records_of
 from kcluster.wire.records.batches import Record
 from kcluster.wire.records.group_records import encoded
 
@@ -29,6 +29,7 @@ class Draft:
         """`before` has records that delete a classic group, if this group replaces one."""
         self.shard = shard
         self.group = group
+        self.records = records_of(group.TYPE)
         self.then: list[Callable[[Turn], None]] = []
         """Functions to call when the records are appended."""
         self._before = list(before)
@@ -48,7 +49,7 @@ class Draft:
             self._was = group.facts
             group.facts = group.facts.copy()
         for key, value in entries:
-            replay(group, key, value)
+            self.records.replay(group, key, value)
             self._entries.append((key, value))
 
     @property

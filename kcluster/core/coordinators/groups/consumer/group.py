@@ -1,6 +1,7 @@
 """The state of a consumer group: its epochs, its members, and their partitions.
 
     EMPTY         It has no members.
+    NOT_READY     Only in streams groups: topics are missing, or do not fit the topology.
     ASSIGNING     The group's epoch is higher than that of the target assignment.
     RECONCILING   Some members do not have their target assignment yet.
     STABLE        All members have their target assignment.
@@ -14,6 +15,8 @@ Only records change the state, when they are appended and when the log is loaded
 change their order. So a partition belongs to a member until a later record of that member lacks it,
 or a record of another member has it.
 
+A streams group is a subclass, whose members have tasks in place of partitions.
+
 Based on KIP-848 and Kafka's ConsumerGroup and ModernGroup.
 """
 
@@ -21,13 +24,15 @@ from __future__ import annotations
 
 import enum
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, ClassVar, Final, Protocol
 
 import msgspec
 
+from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, MemberState, Part
+from kcluster.core.coordinators.groups.consumer.reconcile import reconcile
 from kcluster.core.coordinators.groups.handovers import Handovers
 from kcluster.core.coordinators.groups.offsets import Expiry, Offsets
 from kcluster.core.purgatory import Waiter
@@ -35,6 +40,7 @@ from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.consumer_protocol import PROTOCOL_TYPE
 
 if TYPE_CHECKING:
+    from kcluster.core.coordinators.groups.settings import GroupSettings
     from kcluster.core.metadata.image import ClusterImage
     from kcluster.core.turn import Turn
 
@@ -45,6 +51,7 @@ ANY_EPOCH: Final = -1
 
 class ConsumerGroupState(enum.Enum):
     EMPTY = "Empty"
+    NOT_READY = "NotReady"
     ASSIGNING = "Assigning"
     RECONCILING = "Reconciling"
     STABLE = "Stable"
@@ -113,21 +120,19 @@ class Facts(msgspec.Struct):
     patterns: dict[str, Resolved] = {}
 
     def copy(self) -> Facts:
-        return Facts(
-            self.epoch,
-            self.metadata_hash,
-            self.assignment_epoch,
-            dict(self.members),
-            dict(self.static),
-            dict(self.target),
-            dict(self.holders),
-            dict(self.patterns),
+        return msgspec.structs.replace(
+            self,
+            members=dict(self.members),
+            static=dict(self.static),
+            target=dict(self.target),
+            holders=dict(self.holders),
+            patterns=dict(self.patterns),
         )
 
 
 class ConsumerGroup:
-    protocol_type: Final = PROTOCOL_TYPE
-    TYPE: Final = "consumer"
+    protocol_type: ClassVar[str] = PROTOCOL_TYPE
+    TYPE: ClassVar[str] = "consumer"
 
     def __init__(self, id: str, offsets: Offsets | None = None) -> None:
         self.id = id
@@ -224,6 +229,28 @@ class ConsumerGroup:
             topics.update(self.topics_of(member))
         return topics
 
+    def watched_topics(self) -> Collection[str]:
+        """The topics on whose partitions the target assignment depends."""
+        return self.subscribed_topics()
+
+    def session_timeout_ms(self, settings: GroupSettings) -> int:
+        return settings.session_timeout_of(self.id)
+
+    def max_size(self, settings: GroupSettings) -> int:
+        return settings.consumer_max_size
+
+    def partitions_of(self, parts: Iterable[Part], image: ClusterImage) -> list[TopicPartition]:
+        """The partitions that a member with these parts reads, without those of deleted topics."""
+        names = image.topic_names
+        return [TopicPartition(names[id], index) for id, index in sorted(parts) if id in names]
+
+    def step(
+        self, member: ConsumerMember, target: frozenset[Part], owned: Collection[Part] | None
+    ) -> ConsumerMember:
+        """The member after its next step towards `target`: see `reconcile`."""
+        epoch = self.assignment_epoch
+        return reconcile(member, epoch, target, lambda part: self.is_free(part, member.id), owned)
+
     def topics_counted(self) -> None:
         self.is_stale = False
 
@@ -268,8 +295,12 @@ class ConsumerGroup:
             facts.static[member.instance_id] = member.id
         if old is not None:
             self._let_go(old)
-        for part in (*member.assigned, *member.revoking):
+        for part in self._held_alone(member):
             facts.holders[part] = member.id
+
+    def _held_alone(self, member: ConsumerMember) -> Iterable[Part]:
+        """The parts of a member that no other member may have at the same time."""
+        return (*member.assigned, *member.revoking)
 
     def drop_member(self, member_id: str) -> None:
         facts = self.facts

@@ -15,12 +15,11 @@ The rules are those of Kafka's GroupMetadataManager.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
-from kcluster.core.coordinators.groups.consumer import clocks, conversion, tracing, transitions
-from kcluster.core.coordinators.groups.consumer.draft import Draft
+from kcluster.core.coordinators.groups.consumer import clocks, conversion, transitions
 from kcluster.core.coordinators.groups.consumer.group import ClockKind
 from kcluster.core.coordinators.groups.consumer.member import (
     JOINS,
@@ -30,7 +29,7 @@ from kcluster.core.coordinators.groups.consumer.member import (
     Part,
 )
 from kcluster.core.coordinators.groups.consumer.patterns import Sees
-from kcluster.core.coordinators.groups.consumer.records import by_topic, current_entry
+from kcluster.core.coordinators.groups.consumer.records import by_topic
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.consumer_group_heartbeat import (
     Assignment,
@@ -43,6 +42,7 @@ if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.table import GroupTable
     from kcluster.core.turn import Turn
 
+T = TypeVar("T")
 Respond = Callable[["Turn", ConsumerGroupHeartbeatResponse], None]
 
 OWN_IDS_VERSION: Final = 1
@@ -123,7 +123,9 @@ def _stay(
         group = draft.group
         transitions.check_room(shard, group, request.member_id)
         member_id = request.member_id or shard.new_id()
-        before = _find(draft, request, member_id, owned)
+        before = transitions.find_member(
+            draft, member_id, request.instance_id, request.member_epoch, owned
+        )
         said = _said(before, request, client_id, client_host)
         member = transitions.advance_group(draft, before, said, owned, turn, sees)
 
@@ -166,45 +168,6 @@ def _owned(request: ConsumerGroupHeartbeatRequest) -> set[Part] | None:
     }
 
 
-def _find(
-    draft: Draft,
-    request: ConsumerGroupHeartbeatRequest,
-    member_id: str,
-    owned: Collection[Part] | None,
-) -> ConsumerMember:
-    """The member that sends the request, existing or new. Raises ApiError."""
-    group, instance_id = draft.group, request.instance_id
-    if request.member_epoch == JOINS:
-        if instance_id is not None:
-            return transitions.static_member(draft, member_id, instance_id, is_classic=False)
-        return group.members.get(member_id) or ConsumerMember(member_id)
-    member = group.find(member_id, instance_id)
-    check_epoch(member, request.member_epoch, owned)
-    return member
-
-
-def check_epoch(member: ConsumerMember, epoch: int, owned: Collection[Part] | None) -> None:
-    """Raises ApiError with FENCED_MEMBER_EPOCH. The previous epoch is accepted when the member owns
-    only assigned partitions, because the response with its current epoch may have been lost."""
-    if epoch > member.epoch:
-        raise _fenced("greater", epoch, member)
-    if epoch < member.epoch and not (
-        epoch == member.previous_epoch
-        and owned is not None
-        and all(part in member.assigned for part in owned)
-    ):
-        raise _fenced("smaller", epoch, member)
-
-
-def _fenced(how: str, epoch: int, member: ConsumerMember) -> ApiError:
-    return ApiError(
-        ErrorCode.FENCED_MEMBER_EPOCH,
-        f"The consumer group member has a {how} member epoch ({epoch}) than the one known by the "
-        f"group coordinator ({member.epoch}). The member must abandon all its partitions and "
-        "rejoin.",
-    )
-
-
 def _said(
     member: ConsumerMember, request: ConsumerGroupHeartbeatRequest, client_id: str, client_host: str
 ) -> ConsumerMember:
@@ -213,19 +176,20 @@ def _said(
     timeout_ms = request.rebalance_timeout_ms
     return msgspec.structs.replace(
         member,
-        instance_id=_or(request.instance_id, member.instance_id),
-        rack_id=_or(request.rack_id, member.rack_id),
+        instance_id=said_or(request.instance_id, member.instance_id),
+        rack_id=said_or(request.rack_id, member.rack_id),
         client_id=client_id,
         client_host=client_host,
         topics=member.topics if names is None else tuple(sorted(set(names))),
-        pattern=_or(request.subscribed_topic_regex, member.pattern),
+        pattern=said_or(request.subscribed_topic_regex, member.pattern),
         rebalance_timeout_ms=member.rebalance_timeout_ms if timeout_ms == -1 else timeout_ms,
-        assignor=_or(request.server_assignor, member.assignor),
+        assignor=said_or(request.server_assignor, member.assignor),
         classic=None,
     )
 
 
-def _or(said: str | None, known: str | None) -> str | None:
+def said_or(said: T | None, known: T) -> T:
+    """The value of a field that is null in a heartbeat when it has not changed."""
     return said if said is not None else known
 
 
@@ -245,11 +209,4 @@ def _leave(
     def done(later: Turn, error: ErrorCode) -> None:
         respond(later, ConsumerGroupHeartbeatResponse(error_code=error) if error else left)
 
-    if request.member_epoch == LEAVES:
-        transitions.fence(shard, group, [member], turn, "it left", done)
-        return
-    with Draft(shard, group) as draft:
-        away = msgspec.structs.replace(member, epoch=LEAVES_FOR_A_WHILE, revoking={})
-        draft.add(current_entry(group.id, away))
-        draft.then.append(lambda later: tracing.went_away(shard, group, member, later))
-        draft.commit(turn, done)
+    transitions.leave(shard, group, member, request.member_epoch, turn, done)

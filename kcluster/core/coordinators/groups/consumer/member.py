@@ -32,7 +32,7 @@ LEAVES_FOR_A_WHILE: Final = -2
 return. It is also the epoch of such a member in the log."""
 
 Part = tuple[TopicId, int]
-"""(topic id, partition index)."""
+"""(topic id, partition index). In a streams group it is a task: see `streams/group.py`."""
 
 Held = Mapping[Part, int]
 """{partition: the member epoch in which it was assigned} (KIP-1251)."""
@@ -56,6 +56,18 @@ class ClassicTerms(msgspec.Struct, frozen=True):
     """(name, metadata) in the order of the member's preference."""
 
 
+class StreamsTerms(msgspec.Struct, frozen=True):
+    """Properties that only a member of a streams group has."""
+
+    process_id: str = ""
+    """The instance of the application. Each of its threads is a member."""
+    topology_epoch: int = -1
+    tags: tuple[tuple[str, str], ...] = ()
+    """(key, value), sorted."""
+    endpoint: tuple[str, int] | None = None
+    """(host, port) for interactive queries."""
+
+
 class ConsumerMember(msgspec.Struct, frozen=True):
     id: str
     instance_id: str | None = None
@@ -72,6 +84,7 @@ class ConsumerMember(msgspec.Struct, frozen=True):
     """The assignor that the member asks for, if any."""
     classic: ClassicTerms | None = None
     """Only for a member of the classic protocol."""
+    streams: StreamsTerms = StreamsTerms()
 
     epoch: int = 0
     previous_epoch: int = 0

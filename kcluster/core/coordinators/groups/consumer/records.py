@@ -2,12 +2,17 @@
 
 An entry is a key with its value, or with None, which deletes it. `replay` applies an entry to a
 group, both when it is appended and when the log is loaded.
+
+`streams/records.py` has the same functions for the records of streams groups. Code for both types
+of groups finds them with `records_of`.
 """
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterable, Iterator
-from typing import cast
+from importlib import import_module
+from typing import TYPE_CHECKING, Any, Protocol, cast
 
 import msgspec
 
@@ -22,19 +27,38 @@ from kcluster.core.coordinators.groups.consumer.member import (
 )
 from kcluster.wire.records import consumer_group_records as wire
 
-Entry = tuple[wire.Key, wire.Value | None]
+if TYPE_CHECKING:
+    from kcluster.core.coordinators.groups.table import GroupTable
+    from kcluster.wire.records.group_records import Key, Value
+
+Entry = tuple["Key", "Value | None"]
 
 _STATES = {state.value: state for state in MemberState}
+
+
+class Records(Protocol):
+    """The module with the records of one type of groups."""
+
+    def epoch_entry(self, shard: GroupTable, group: Any, epoch: int, hashed: int) -> Entry: ...
+    def member_entry(self, group_id: str, member: ConsumerMember) -> Entry: ...
+    def target_epoch_entry(self, group_id: str, epoch: int, wall_ms: int) -> Entry: ...
+    def target_entry(self, group_id: str, member_id: str, target: Iterable[Part]) -> Entry: ...
+    def current_entry(self, group_id: str, member: ConsumerMember) -> Entry: ...
+    def member_tombstones(self, group_id: str, member_id: str) -> list[Entry]: ...
+    def group_tombstones(self, group: Any) -> list[Entry]: ...
+    def replay(self, group: Any, key: Key, value: Value | None) -> None: ...
+
+
+@functools.cache
+def records_of(group_type: str) -> Records:
+    return cast(Records, import_module(f"kcluster.core.coordinators.groups.{group_type}.records"))
 
 
 # --- entries ------------------------------------------------------------------------------
 
 
-def epoch_entry(group_id: str, epoch: int, metadata_hash: int) -> Entry:
-    return (
-        wire.ConsumerGroupMetadataKey(group_id),
-        wire.ConsumerGroupMetadataValue(epoch, metadata_hash),
-    )
+def epoch_entry(shard: GroupTable, group: ConsumerGroup, epoch: int, hashed: int) -> Entry:
+    return wire.ConsumerGroupMetadataKey(group.id), wire.ConsumerGroupMetadataValue(epoch, hashed)
 
 
 def member_entry(group_id: str, member: ConsumerMember) -> Entry:
@@ -138,7 +162,7 @@ def _told(held: Held) -> list[wire.TopicPartitions]:
 # --- replay -------------------------------------------------------------------------------
 
 
-def replay(group: ConsumerGroup, key: wire.Key, value: wire.Value | None) -> None:
+def replay(group: ConsumerGroup, key: Key, value: Value | None) -> None:
     facts = group.facts
     match key:
         case wire.ConsumerGroupMetadataKey():
@@ -153,7 +177,7 @@ def replay(group: ConsumerGroup, key: wire.Key, value: wire.Value | None) -> Non
                 group.drop_member(member_id)
             else:
                 said = cast(wire.ConsumerGroupMemberMetadataValue, value)
-                group.put_member(_introduced(_known(group, member_id), said))
+                group.put_member(_introduced(known_member(group, member_id), said))
         case wire.ConsumerGroupTargetAssignmentMetadataKey():
             facts.assignment_epoch = NO_EPOCH
             if value is not None:
@@ -175,7 +199,7 @@ def replay(group: ConsumerGroup, key: wire.Key, value: wire.Value | None) -> Non
                 group.drop_assignment(member_id)
             else:
                 stands = cast(wire.ConsumerGroupCurrentMemberAssignmentValue, value)
-                group.put_member(_standing(_known(group, member_id), stands))
+                group.put_member(_standing(known_member(group, member_id), stands))
         case wire.ConsumerGroupRegularExpressionKey(_, pattern):
             if value is None:
                 facts.patterns.pop(pattern, None)
@@ -186,7 +210,7 @@ def replay(group: ConsumerGroup, key: wire.Key, value: wire.Value | None) -> Non
                 )
 
 
-def _known(group: ConsumerGroup, member_id: str) -> ConsumerMember:
+def known_member(group: ConsumerGroup, member_id: str) -> ConsumerMember:
     return group.facts.members.get(member_id) or ConsumerMember(member_id)
 
 

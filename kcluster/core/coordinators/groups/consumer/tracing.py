@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
-from kcluster.core.coordinators.groups.consumer.conversion import partitions_of
 from kcluster.core.coordinators.groups.consumer.group import (
     ClockKind,
     ConsumerGroup,
@@ -51,7 +50,7 @@ def moved(
     """A member has moved one step towards its target."""
     had = set() if before.epoch == JOINS else set(before.assigned)
     _stop(shard, group, member, had.difference(member.assigned), turn.now_ms)
-    gained = partitions_of(member.assigned.keys() - had, shard.image())
+    gained = group.partitions_of(member.assigned.keys() - had, shard.image())
     handovers_of(group).resume(turn, member, gained)
     settle_if_over(shard, group, turn)
 
@@ -90,7 +89,8 @@ def removed(
 
 def settle_if_over(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> None:
     if group.state in (ConsumerGroupState.STABLE, ConsumerGroupState.EMPTY):
-        members, partitions = len(group.members), len(group.facts.holders)
+        members = len(group.members)
+        partitions = len(group.partitions_of(group.facts.holders, shard.image()))
         handovers_of(group).settle(turn, group.epoch, members, partitions, shard.log.tp.partition)
         group.handovers = None
 
@@ -102,4 +102,4 @@ def _stop(
     parts: Iterable[Part],
     at_ms: int,
 ) -> None:
-    handovers_of(group).stop(member, partitions_of(parts, shard.image()), at_ms)
+    handovers_of(group).stop(member, group.partitions_of(parts, shard.image()), at_ms)

@@ -1,6 +1,6 @@
 """How a consumer group changes: members join it, move to their target assignment, and leave.
 
-Both kinds of members use this: see `heartbeat.py` and `classic.py`.
+All kinds of members use this: see `heartbeat.py`, `classic.py` and `streams/heartbeat.py`.
 
 Each request of a member advances the group. If topics have changed, the group's epoch rises. If
 that is higher than the epoch of the target assignment, a new target is computed at once, as in
@@ -12,7 +12,7 @@ The rules are those of Kafka's GroupMetadataManager.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -31,17 +31,15 @@ from kcluster.core.coordinators.groups.consumer.group import (
     Resolved,
     metadata_hash,
 )
-from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, MemberState, Part
-from kcluster.core.coordinators.groups.consumer.reconcile import reconcile
-from kcluster.core.coordinators.groups.consumer.records import (
-    current_entry,
-    epoch_entry,
-    member_entry,
-    member_tombstones,
-    pattern_entry,
-    target_entry,
-    target_epoch_entry,
+from kcluster.core.coordinators.groups.consumer.member import (
+    JOINS,
+    LEAVES,
+    LEAVES_FOR_A_WHILE,
+    ConsumerMember,
+    MemberState,
+    Part,
 )
+from kcluster.core.coordinators.groups.consumer.records import member_entry, pattern_entry
 from kcluster.errors import ApiError, ErrorCode
 
 if TYPE_CHECKING:
@@ -57,12 +55,43 @@ FENCE_AGAIN_MS: Final = 500
 
 def check_room(shard: GroupTable, group: ConsumerGroup, member_id: str) -> None:
     """Raises ApiError with GROUP_MAX_SIZE_REACHED when the group has no room for this member."""
-    limit = min(shard.settings.consumer_max_size, LIMITS.group_members)
+    limit = min(group.max_size(shard.settings), LIMITS.group_members)
     if len(group.members) >= limit and member_id not in group.members:
         raise ApiError(
             ErrorCode.GROUP_MAX_SIZE_REACHED,
-            f"The consumer group has reached its maximum capacity of {limit} members.",
+            f"The {group.TYPE} group has reached its maximum capacity of {limit} members.",
         )
+
+
+def find_member(
+    draft: Draft,
+    member_id: str,
+    instance_id: str | None,
+    epoch: int,
+    owned: Collection[Part] | None,
+) -> ConsumerMember:
+    """The member that sends a heartbeat with this epoch, existing or new. Raises ApiError.
+
+    A member may always join again (STR-1). Its previous epoch is accepted when it owns only
+    assigned partitions, because the response with its current epoch may have been lost."""
+    group = draft.group
+    if epoch == JOINS:
+        if instance_id is not None:
+            return static_member(draft, member_id, instance_id, is_classic=False)
+        return group.members.get(member_id) or ConsumerMember(member_id)
+    member = group.find(member_id, instance_id)
+    if epoch == member.epoch or (
+        member.epoch > epoch == member.previous_epoch
+        and owned is not None
+        and all(part in member.assigned for part in owned)
+    ):
+        return member
+    raise ApiError(
+        ErrorCode.FENCED_MEMBER_EPOCH,
+        f"The {group.TYPE} group member has a {'greater' if epoch > member.epoch else 'smaller'} "
+        f"member epoch ({epoch}) than the one known by the group coordinator ({member.epoch}). The "
+        "member must abandon all its partitions and rejoin.",
+    )
 
 
 def static_member(
@@ -84,10 +113,10 @@ def static_member(
     member = msgspec.structs.replace(old, id=member_id, epoch=0, previous_epoch=0, revoking={})
     target = group.facts.target.get(old_id, frozenset())
     draft.add(
-        *member_tombstones(group.id, old_id),
-        member_entry(group.id, member),
-        target_entry(group.id, member_id, target),
-        current_entry(group.id, member),
+        *draft.records.member_tombstones(group.id, old_id),
+        draft.records.member_entry(group.id, member),
+        draft.records.target_entry(group.id, member_id, target),
+        draft.records.current_entry(group.id, member),
     )
     draft.then.append(lambda later: tracing.came_back(draft.shard, group, old, later))
     if old_id != member_id:
@@ -129,17 +158,18 @@ def advance_group(
         draft.then.append(lambda later: group.topics_counted())
     if group.epoch > group.assignment_epoch:
         _assign(draft, turn)
-    member = group.members[said.id]
-    target = group.facts.target.get(member.id, frozenset())
-    moved = reconcile(
-        member,
-        group.assignment_epoch,
-        target,
-        lambda part: group.is_free(part, member.id),
-        owned,
-    )
+    return move(draft, before, owned, is_new=is_new)
+
+
+def move(
+    draft: Draft, before: ConsumerMember, owned: Collection[Part] | None, *, is_new: bool
+) -> ConsumerMember:
+    """Move a member one step towards its target. `before` is the member before its request."""
+    group = draft.group
+    member = group.members[before.id]
+    moved = group.step(member, group.facts.target.get(member.id, frozenset()), owned)
     if moved != member or is_new:
-        draft.add(current_entry(id, moved))
+        draft.add(draft.records.current_entry(group.id, moved))
         draft.then.append(lambda later: _watch(draft.shard, group, moved, later))
         draft.then.append(lambda later: tracing.moved(draft.shard, group, before, moved, later))
     return moved
@@ -164,12 +194,12 @@ def _resolve_patterns(draft: Draft, turn: Turn, sees: patterns.Sees) -> None:
 def bump_epoch(draft: Draft, turn: Turn, cause: str, *, always: bool) -> None:
     """Begin the group's next epoch if `always`, or if the topics that it subscribes to changed."""
     group = draft.group
-    hashed = metadata_hash(group.subscribed_topics(), draft.shard.image())
+    hashed = metadata_hash(group.watched_topics(), draft.shard.image())
     if hashed != group.facts.metadata_hash and not always:
         always, cause = True, traces.TOPICS_CHANGED
     if always:
         epoch = group.epoch + 1 & 0x7FFFFFFF
-        draft.add(epoch_entry(group.id, epoch, hashed))
+        draft.add(draft.records.epoch_entry(draft.shard, group, epoch, hashed))
         trace = traces.GroupEpoch(group.id, epoch, traces.clipped(cause))
         draft.then.append(lambda later: later.trace(trace))
 
@@ -189,13 +219,20 @@ def _assign(draft: Draft, turn: Turn) -> None:
             group.facts.target.get(member.id, frozenset()),
         )
     assignor = group.preferred_assignor(draft.shard.settings.consumer_assignors)
-    target = assign(assignor, members, dict(sorted(counts.items())))
+    set_target(draft, assign(assignor, members, dict(sorted(counts.items()))), assignor, turn)
+
+
+def set_target(
+    draft: Draft, target: Mapping[str, frozenset[Part]], assignor: str, turn: Turn
+) -> None:
+    """Store the target assignment of each member for the group's epoch."""
+    group = draft.group
     for member_id, parts in target.items():
         if group.facts.target.get(member_id) != parts:
-            draft.add(target_entry(group.id, member_id, parts))
+            draft.add(draft.records.target_entry(group.id, member_id, parts))
     epoch = group.epoch
-    draft.add(target_epoch_entry(group.id, epoch, turn.wall_ms))
-    count = len(members)
+    draft.add(draft.records.target_epoch_entry(group.id, epoch, turn.wall_ms))
+    count = len(group.members)
     draft.then.append(
         lambda later: later.trace(traces.GroupAssigned(group.id, epoch, count, assignor))
     )
@@ -209,7 +246,7 @@ def renew_session(
 ) -> None:
     """Begin a new session, because the member has sent a request."""
     group.heard_ms[member.id] = turn.now_ms
-    session_ms = shard.settings.session_timeout_of(group.id)
+    session_ms = group.session_timeout_ms(shard.settings)
     if member.classic is not None:
         session_ms = member.classic.session_timeout_ms
     clocks.start(shard, group, member.id, ClockKind.SESSION, session_ms, turn)
@@ -256,6 +293,26 @@ def deadline_missed(shard: GroupTable, clock: Clock, turn: Turn) -> None:
 # --- leaving ------------------------------------------------------------------------------
 
 
+def leave(
+    shard: GroupTable,
+    group: ConsumerGroup,
+    member: ConsumerMember,
+    epoch: int,
+    turn: Turn,
+    done: Callable[[Turn, ErrorCode], None],
+    cause: str = "it left",
+) -> None:
+    """A member leaves with the epoch LEAVES or LEAVES_FOR_A_WHILE. Raises ApiError."""
+    if epoch == LEAVES:
+        fence(shard, group, [member], turn, cause, done)
+        return
+    with Draft(shard, group) as draft:
+        away = msgspec.structs.replace(member, epoch=LEAVES_FOR_A_WHILE, revoking={})
+        draft.add(draft.records.current_entry(group.id, away))
+        draft.then.append(lambda later: tracing.went_away(shard, group, member, later))
+        draft.commit(turn, done)
+
+
 def fence(
     shard: GroupTable,
     group: ConsumerGroup,
@@ -274,13 +331,16 @@ def fence(
         return
     with Draft(shard, group) as draft:
         for member in gone:
-            draft.add(*member_tombstones(group.id, member.id))
+            draft.add(*draft.records.member_tombstones(group.id, member.id))
         wanted = {each.pattern for each in group.members.values()}
         for pattern in sorted(set(group.facts.patterns) - wanted):
             draft.add(pattern_entry(group.id, pattern, None))
         draft.then.append(lambda later: tracing.removed(shard, group, gone, cause, later))
         names = ", ".join(member.id for member in gone)
         bump_epoch(draft, turn, f"{names}: {cause}", always=True)
+        if not group.members and type(group) is not ConsumerGroup:
+            # An empty streams group has nothing left to assign (STR-4).
+            draft.add(draft.records.target_epoch_entry(group.id, group.epoch, 0))
 
         def let_go(later: Turn) -> None:
             for member in gone:

@@ -1,0 +1,128 @@
+"""StreamsGroupDescribe (key 89): state, topology and members of streams groups (KIP-1071).
+
+Versions 0-1. Version 1 adds the assignor, and the description of the topology, of which none is
+ever stored (KIP-1331). Groups of other types are reported as GROUP_ID_NOT_FOUND. The response is
+sent when the state that it describes is committed.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from kcluster.core.broker import permitted_operations
+from kcluster.core.coordinators.groups.streams.assignor import STICKY, Task
+from kcluster.core.coordinators.groups.streams.group import StreamsGroup, task_lists
+from kcluster.core.metadata.features import STREAMS_VERSION
+from kcluster.errors import ErrorCode
+from kcluster.wire.messages.streams_group_describe import (
+    Assignment,
+    DescribedGroup,
+    Member,
+    StreamsGroupDescribeRequest,
+    StreamsGroupDescribeResponse,
+    Subtopology,
+    Topology,
+)
+from kcluster.wire.messages.streams_group_heartbeat import Endpoint, KeyValue, TaskOffset, TopicInfo
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.context import BrokerContext
+    from kcluster.core.broker.groups import Respond
+    from kcluster.core.coordinators.groups.consumer.member import ConsumerMember
+    from kcluster.core.coordinators.groups.shard import GroupShard
+    from kcluster.core.metadata.image import ClusterImage
+    from kcluster.core.turn import Turn
+
+NOT_STORED: Final = 1
+
+
+def handle(
+    broker: BrokerContext, call: Call, request: StreamsGroupDescribeRequest, turn: Turn
+) -> None:
+    def describe(later: Turn, shard: GroupShard, id: str, reply: Respond[DescribedGroup]) -> None:
+        group = shard.find_any(id)
+        if not isinstance(group, StreamsGroup):
+            what = "is not a streams group" if shard.exists(id) else "not found"
+            reply(later, _refusal(id, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} {what}."))
+            return
+        described = DescribedGroup(
+            group_id=id,
+            group_state=group.state.value,
+            group_epoch=group.epoch,
+            assignment_epoch=group.assignment_epoch,
+            topology=_topology(group, broker.state.image),
+            members=[_member(group, member) for member in group.members.values()],
+            authorized_operations=permitted_operations.group_operations(
+                request.include_authorized_operations
+            ),
+            topology_description_status=NOT_STORED if request.include_topology_description else 0,
+            assignor_name=STICKY,
+        )
+
+        def committed(when: Turn, error: ErrorCode) -> None:
+            reply(when, _refusal(id, error) if error else described)
+
+        shard.when_committed(later, group.written_end, committed)
+
+    def respond(later: Turn, described: list[DescribedGroup]) -> None:
+        call.respond(later, StreamsGroupDescribeResponse(groups=described))
+
+    ids = request.group_ids
+    if broker.state.features.get(STREAMS_VERSION):
+        broker.groups.serve_each(turn, ids, describe, _refusal, respond, needs_id=True)
+    else:
+        respond(turn, [_refusal(id, ErrorCode.UNSUPPORTED_VERSION) for id in ids])
+
+
+def _refusal(id: str, error: ErrorCode, message: str | None = None) -> DescribedGroup:
+    return DescribedGroup(group_id=id, error_code=error, error_message=message)
+
+
+def _topology(group: StreamsGroup, image: ClusterImage) -> Topology:
+    """The stored topology, with the partition counts of its internal topics once they exist."""
+    configured, stored = group.configured(image), group.facts.topology
+
+    def counted(topics: list[TopicInfo]) -> list[TopicInfo]:
+        if configured.status:
+            return topics
+        return [
+            msgspec.structs.replace(t, partitions=configured.partitions[t.name]) for t in topics
+        ]
+
+    subtopologies = [
+        Subtopology(
+            each.subtopology_id,
+            each.source_topics,
+            each.repartition_sink_topics,
+            counted(each.state_changelog_topics),
+            counted(each.repartition_source_topics),
+        )
+        for each in stored.subtopologies
+    ]
+    return Topology(stored.epoch, subtopologies)
+
+
+def _member(group: StreamsGroup, member: ConsumerMember) -> Member:
+    def listed(offsets: dict[str, dict[Task, int]]) -> list[TaskOffset]:
+        return [TaskOffset(*task, at) for task, at in sorted(offsets.get(member.id, {}).items())]
+
+    terms = member.streams
+    return Member(
+        member_id=member.id,
+        member_epoch=member.epoch,
+        instance_id=member.instance_id,
+        rack_id=member.rack_id,
+        client_id=member.client_id,
+        client_host=member.client_host,
+        topology_epoch=terms.topology_epoch,
+        process_id=terms.process_id,
+        user_endpoint=terms.endpoint and Endpoint(*terms.endpoint),
+        client_tags=[KeyValue(*each) for each in terms.tags],
+        task_offsets=listed(group.task_offsets),
+        task_end_offsets=listed(group.task_end_offsets),
+        assignment=Assignment(*task_lists(member.assigned)),
+        target_assignment=Assignment(*task_lists(group.facts.target.get(member.id, ()))),
+    )

@@ -1,0 +1,134 @@
+"""StreamsGroupHeartbeat (key 88): join, stay in and leave a streams group (KIP-1071).
+
+Versions 0-1. The response is sent when the state that it describes is committed: see
+`core/coordinators/groups/streams/heartbeat.py`. A new target assignment is computed at once,
+without Kafka's `group.streams.assignment.interval.ms`.
+
+The broker creates the internal topics that the group lacks, if the member may create them all.
+Later responses have the failures in their status. Unlike Kafka, it asks for the next heartbeat
+soon while the topics are being created.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from kcluster.core.broker.authorization.needs import CREATES_TOPICS, SEES_TOPICS, Need
+from kcluster.core.broker.topic_creation import create_topics
+from kcluster.core.coordinators.groups.streams import heartbeat, topology
+from kcluster.core.coordinators.groups.streams.group import StreamsGroup
+from kcluster.core.metadata.features import STREAMS_VERSION
+from kcluster.core.metadata.topic_names import INTERNAL_TOPICS, topic_name_problem
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.wire.messages.streams_group_heartbeat import (
+    StatusCode,
+    StreamsGroupHeartbeatRequest,
+    StreamsGroupHeartbeatResponse,
+    Subtopology,
+)
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.connections import Call
+    from kcluster.core.broker.context import BrokerContext
+    from kcluster.core.coordinators.groups.shard import GroupShard
+    from kcluster.core.turn import Turn
+    from kcluster.wire.messages.create_topics import CreatableTopicResult
+
+REQUEST_BYTES: Final = 512 * 1024
+"""The largest heartbeat with a topology. The topology must fit into one batch of the log."""
+CREATION_MS: Final = 5_000
+"""How long the controller has for creating the topics, and the time between two attempts."""
+TEXT_MAX: Final = 2_000
+"""How many characters of names and reasons a response has."""
+SOON_MS: Final = 500
+"""The heartbeat interval while the topics are being created."""
+
+
+def handle(
+    broker: BrokerContext, call: Call, request: StreamsGroupHeartbeatRequest, turn: Turn
+) -> None:
+    def refuse(later: Turn, error: ErrorCode, message: str | None = None) -> None:
+        call.respond(later, StreamsGroupHeartbeatResponse(error_code=error, error_message=message))
+
+    def beat(later: Turn, shard: GroupShard) -> None:
+        def respond(when: Turn, response: StreamsGroupHeartbeatResponse) -> None:
+            group = shard.find_any(request.group_id)
+            for status in response.status or ():
+                is_missing = status.status_code == StatusCode.MISSING_INTERNAL_TOPICS
+                if is_missing and isinstance(group, StreamsGroup):
+                    if problem := _create_topics(broker, call, group, when):
+                        status.status_detail += f"; {problem}."
+                    else:
+                        response.heartbeat_interval_ms = min(
+                            response.heartbeat_interval_ms, SOON_MS
+                        )
+            call.respond(when, response)
+
+        version, client_id = call.header.api_version, call.header.client_id or ""
+        try:
+            heartbeat.heartbeat(
+                shard, request, version, client_id, call.client_host, later, respond
+            )
+        except ApiError as error:
+            refuse(later, error.code, error.message)
+
+    try:
+        if not broker.state.features.get(STREAMS_VERSION):
+            raise ApiError(ErrorCode.UNSUPPORTED_VERSION)
+        if request.topology is not None:
+            _check_topics(broker, call, request.topology.subtopologies, turn)
+        heartbeat.check(request)
+    except ApiError as error:
+        refuse(turn, error.code, error.message or None)
+    else:
+        broker.groups.serve(turn, request.group_id, beat, refuse)
+
+
+def _check_topics(
+    broker: BrokerContext, call: Call, subtopologies: list[Subtopology], turn: Turn
+) -> None:
+    """Raises ApiError unless the member may use the topics of its topology (`KafkaApis`)."""
+    sinks = (name for each in subtopologies for name in each.repartition_sink_topics)
+    names = sorted(topology.required_topics(subtopologies).union(sinks))
+    problem = ""
+    if len(call.body) > REQUEST_BYTES:
+        problem = f"The request with the topology has more than {REQUEST_BYTES} bytes."
+    elif internal := ",".join(name for name in names if name in INTERNAL_TOPICS):
+        problem = (
+            f"Use of Kafka internal topics {internal} in a Kafka Streams topology is prohibited."
+        )
+    elif invalid := [name for name in names if topic_name_problem(name)]:
+        problem = f"Topic names {','.join(invalid)[:TEXT_MAX]} are not valid topic names."
+    if problem:
+        raise ApiError(ErrorCode.STREAMS_INVALID_TOPOLOGY, problem)
+    if _denied(broker, call, SEES_TOPICS, names, turn):
+        raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+
+
+def _denied(
+    broker: BrokerContext, call: Call, need: Need, names: list[str], turn: Turn
+) -> list[str]:
+    may = broker.authorization and broker.authorization.may(call, turn, need)
+    return [name for name in names if may and not may(name)]
+
+
+def _create_topics(broker: BrokerContext, call: Call, group: StreamsGroup, turn: Turn) -> str:
+    """Have the missing internal topics created. Returns what has prevented that so far."""
+
+    def created(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:
+        failures = [
+            f"{each.name} ({each.error_message or ErrorCode(each.error_code).name})"
+            for each in results
+            if each.error_code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
+        ]
+        more = f" and {len(failures) - 3} more" if len(failures) > 3 else ""
+        text = error.name if error else ", ".join(failures[:3]) + more
+        group.creation_failure = text and f"Creation failed: {text[:TEXT_MAX]}"
+
+    missing = group.configured(broker.state.image).missing
+    if denied := _denied(broker, call, CREATES_TOPICS, [each.name for each in missing], turn):
+        return f"Unauthorized to CREATE on topics {', '.join(denied)[:TEXT_MAX]}"
+    if missing and turn.now_ms >= group.creates_again_ms:
+        group.creates_again_ms = turn.now_ms + CREATION_MS
+        create_topics(broker.forwards, turn, missing, CREATION_MS, created, call.header.client_id)
+    return group.creation_failure

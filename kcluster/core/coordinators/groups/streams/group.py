@@ -1,0 +1,231 @@
+"""The state of a streams group: a consumer group with a topology, whose members have tasks.
+
+A task is a subtopology and a partition number. A member has it in a role:
+
+    ACTIVE    It reads that partition of the subtopology's input topics. One member has this role.
+    STANDBY   It keeps a copy of the task's state. Members of several processes may have this role.
+    WARMUP    Like STANDBY. No assignor of Kafka 4.4 gives this role, so neither does kcluster.
+
+A task in a role is a `Part` whose first element is the role followed by the subtopology id. So the
+code of consumer groups moves tasks between members as it moves partitions. No process has a task
+twice, because its threads share the directory with the task's state.
+
+Based on KIP-1071 and Kafka's StreamsGroup and CurrentAssignmentBuilder.
+"""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Collection, Iterable
+from typing import TYPE_CHECKING, ClassVar, Final
+
+import msgspec
+
+from kcluster.basics.model import TopicId, TopicPartition
+from kcluster.core.coordinators.groups.consumer.group import (
+    ConsumerGroup,
+    ConsumerGroupState,
+    Facts,
+)
+from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, Part
+from kcluster.core.coordinators.groups.consumer.records import by_topic
+from kcluster.core.coordinators.groups.streams import topology
+from kcluster.wire.messages import streams_group_heartbeat as wire
+
+if TYPE_CHECKING:
+    from kcluster.core.coordinators.groups.offsets import Offsets
+    from kcluster.core.coordinators.groups.settings import GroupSettings
+    from kcluster.core.coordinators.groups.streams.assignor import Task
+    from kcluster.core.metadata.image import ClusterImage
+
+ACTIVE: Final = b"A"
+STANDBY: Final = b"S"
+WARMUP: Final = b"W"
+ROLES: Final = (ACTIVE, STANDBY, WARMUP)
+
+
+def part_of(role: bytes, task: Task) -> Part:
+    return TopicId(role + task[0].encode()), task[1]
+
+
+def tasks_of(parts: Iterable[Part], role: bytes) -> list[Task]:
+    return [(name[1:].decode(), index) for name, index in parts if name[:1] == role]
+
+
+def parts_of(*lists: Iterable[wire.TaskIds]) -> frozenset[Part]:
+    """The parts in the lists of active, standby and warm-up tasks of a message or a record."""
+    return frozenset(
+        part_of(role, (each.subtopology_id, index))
+        for role, listed in zip(ROLES, lists, strict=True)
+        for each in listed
+        for index in each.partitions
+    )
+
+
+def task_lists(parts: Iterable[Part]) -> list[list[wire.TaskIds]]:
+    """The reverse of `parts_of`."""
+    lists: dict[bytes, list[wire.TaskIds]] = {role: [] for role in ROLES}
+    for name, indexes in by_topic(parts):
+        lists[name[:1]].append(wire.TaskIds(name[1:].decode(), indexes))
+    return list(lists.values())
+
+
+def _in_role(role: bytes, part: Part) -> Part:
+    return TopicId(role + part[0][1:]), part[1]
+
+
+class Basis(msgspec.Struct, frozen=True):
+    """What the target assignment depends on, besides members and topics."""
+
+    validated_epoch: int = -1
+    """The epoch of the topology while all its topics exist and fit, otherwise -1."""
+    configs: list[wire.KeyValue] | None = None
+
+
+class StreamsFacts(Facts):
+    basis: Basis = Basis()
+    topology: wire.Topology = msgspec.field(default_factory=wire.Topology)
+    inputs: dict[str, list[str]] = msgspec.field(default_factory=dict)
+    """{subtopology id: its source and repartition source topics}"""
+
+
+class StreamsGroup(ConsumerGroup):
+    protocol_type: ClassVar[str] = "streams"
+    TYPE: ClassVar[str] = "streams"
+    facts: StreamsFacts
+
+    def __init__(self, id: str, offsets: Offsets | None = None) -> None:
+        """No record stores the attributes besides `facts`, as in Kafka."""
+        super().__init__(id, offsets)
+        self.facts = StreamsFacts()
+        self.shutdown_by: str | None = None
+        """The member that has asked all members to end."""
+        self.delayed_until_ms = 0
+        """When the initial rebalance delay ends."""
+        self.task_offsets: dict[str, dict[Task, int]] = {}
+        self.task_end_offsets: dict[str, dict[Task, int]] = {}
+        """By member id: how far its state has got, and how far the changelogs go."""
+        self.creates_again_ms = 0
+        """When the controller may next be asked for the missing internal topics."""
+        self.creation_failure = ""
+        self._configured = topology.ConfiguredTopology()
+        self._endpoints: tuple[Facts, int, list[wire.EndpointToPartitions]] | None = None
+
+    @property
+    def state(self) -> ConsumerGroupState:
+        facts = self.facts
+        is_ready = facts.basis.validated_epoch == facts.topology.epoch
+        if facts.members and not is_ready and not self.is_dead:
+            return ConsumerGroupState.NOT_READY
+        return super().state
+
+    def session_timeout_ms(self, settings: GroupSettings) -> int:
+        return settings.streams_of(self.id).session_timeout_ms
+
+    def max_size(self, settings: GroupSettings) -> int:
+        return settings.streams_of(self.id).max_size
+
+    # --- topics ---------------------------------------------------------------------------
+
+    def subscribed_topics(self) -> set[str]:
+        inputs = self.facts.inputs.values() if self.members else ()
+        return {name for names in inputs for name in names}
+
+    def watched_topics(self) -> Collection[str]:
+        return topology.required_topics(self.facts.topology.subtopologies)
+
+    def configured(self, image: ClusterImage) -> topology.ConfiguredTopology:
+        if self.is_stale:
+            names = (name for name in self.watched_topics() if name in image.topics)
+            counts = {name: len(image.topics[name].partitions) for name in names}
+            self._configured = topology.configure(self.facts.topology.subtopologies, counts)
+        return self._configured
+
+    def basis(self, settings: GroupSettings, image: ClusterImage) -> Basis:
+        """The basis that a new epoch would have."""
+        own = settings.streams_of(self.id)
+        configs = [wire.KeyValue("num.standby.replicas", str(own.standby_replicas))]
+        if own.rack_tags:
+            configs.append(wire.KeyValue("rack.aware.assignment.tags", ",".join(own.rack_tags)))
+        return Basis(-1 if self.configured(image).status else self.facts.topology.epoch, configs)
+
+    def partitions_of(
+        self, parts: Iterable[Part], image: ClusterImage, role: bytes = ACTIVE
+    ) -> list[TopicPartition]:
+        """The input partitions of the tasks in one role."""
+        return [
+            TopicPartition(name, index)
+            for subtopology, index in sorted(tasks_of(parts, role))
+            for name in self.facts.inputs.get(subtopology, ())
+            if name in image.topics and index < len(image.topics[name].partitions)
+        ]
+
+    def endpoints(self, image: ClusterImage) -> tuple[int, list[wire.EndpointToPartitions]]:
+        """Where interactive queries find each partition, and the epoch of this information.
+
+        The epoch is a checksum. Kafka's is a counter that a new coordinator begins anew, so that a
+        member can take other information for the one that it has."""
+
+        def listed(member: ConsumerMember, role: bytes) -> list[wire.TopicPartition]:
+            topics: dict[str, list[int]] = {}
+            for name, index in self.partitions_of(member.assigned, image, role):
+                topics.setdefault(name, []).append(index)
+            return [wire.TopicPartition(*each) for each in topics.items()]
+
+        # Each decision that changes the group replaces its facts.
+        if self._endpoints is None or self._endpoints[0] is not self.facts:
+            found = [
+                wire.EndpointToPartitions(
+                    wire.Endpoint(*member.streams.endpoint),
+                    listed(member, ACTIVE),
+                    listed(member, STANDBY),
+                )
+                for _, member in sorted(self.members.items())
+                if member.streams.endpoint is not None
+            ]
+            epoch = zlib.crc32(msgspec.msgpack.encode(found)) >> 1 if found else 0
+            self._endpoints = self.facts, epoch, found
+        return self._endpoints[1:]
+
+    # --- members --------------------------------------------------------------------------
+
+    def is_free(self, part: Part, member_id: str) -> bool:
+        """Whether no other member has this active task, and no other member of the same process has
+        the task in any role."""
+        process_id = self.members[member_id].streams.process_id
+        roles = [_in_role(role, part) for role in ROLES]
+        return super().is_free(part, member_id) and not any(
+            each in other.assigned or each in other.revoking
+            for other in self.members.values()
+            if other.streams.process_id == process_id and other.id != member_id
+            for each in roles
+        )
+
+    def step(
+        self, member: ConsumerMember, target: frozenset[Part], owned: Collection[Part] | None
+    ) -> ConsumerMember:
+        """A task that stays with its member changes its role in one step, so that the member keeps
+        its state open. A standby task goes on until it becomes active, and an active task becomes a
+        standby task in the response that revokes it."""
+        promoted = {each for each in member.assigned if _in_role(ACTIVE, each) in target} - target
+        moved = super().step(member, target | promoted, owned)
+        if moved is member:
+            return member
+        assigned = {
+            part: since
+            for part, since in moved.assigned.items()
+            if part not in promoted or _in_role(ACTIVE, part) not in moved.assigned
+        }
+        for part in moved.revoking:
+            standby = _in_role(STANDBY, part)
+            if standby in target and self.is_free(standby, member.id):
+                assigned[standby] = moved.epoch
+        return msgspec.structs.replace(moved, assigned=assigned)
+
+    def _held_alone(self, member: ConsumerMember) -> Iterable[Part]:
+        return [part for part in super()._held_alone(member) if part[0][:1] == ACTIVE]
+
+    def drop_member(self, member_id: str) -> None:
+        super().drop_member(member_id)
+        self.task_offsets.pop(member_id, None)
+        self.task_end_offsets.pop(member_id, None)

@@ -1,0 +1,312 @@
+"""Handles StreamsGroupHeartbeat, with which the threads of an application join their group, stay in
+it and leave (KIP-1071).
+
+The epochs mean the same as in `consumer/heartbeat.py`. A member that joins brings the topology. The
+group stores the first one and refuses others, also after all members have left. Until the topics of
+the topology exist and fit, the members get no tasks, and a status that says why.
+
+The rules and the texts are those of Kafka's GroupCoordinatorService and GroupMetadataManager.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from kcluster.core import traces
+from kcluster.core.coordinators.groups.consumer import conversion, tracing, transitions
+from kcluster.core.coordinators.groups.consumer.draft import Draft
+from kcluster.core.coordinators.groups.consumer.group import NO_EPOCH
+from kcluster.core.coordinators.groups.consumer.heartbeat import said_or
+from kcluster.core.coordinators.groups.consumer.member import (
+    JOINS,
+    LEAVES_FOR_A_WHILE,
+    ConsumerMember,
+    Part,
+    StreamsTerms,
+)
+from kcluster.core.coordinators.groups.handovers import leaving_cause
+from kcluster.core.coordinators.groups.streams import assignor, records, topology
+from kcluster.core.coordinators.groups.streams.group import (
+    ACTIVE,
+    ROLES,
+    STANDBY,
+    StreamsGroup,
+    part_of,
+    parts_of,
+    task_lists,
+    tasks_of,
+)
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.wire.messages.leave_group import BY_AN_ADMIN
+from kcluster.wire.messages.streams_group_heartbeat import (
+    Status,
+    StatusCode,
+    StreamsGroupHeartbeatRequest,
+    StreamsGroupHeartbeatResponse,
+    Topology,
+)
+
+if TYPE_CHECKING:
+    from kcluster.core.coordinators.groups.table import GroupTable
+    from kcluster.core.turn import Turn
+
+Respond = Callable[["Turn", StreamsGroupHeartbeatResponse], None]
+
+MISSING_TAGS_VERSION: Final = 1
+"""The first version whose clients know the status MISSING_CLIENT_TAGS."""
+
+
+def check(request: StreamsGroupHeartbeatRequest) -> None:
+    """Raises ApiError with INVALID_REQUEST or STREAMS_INVALID_TOPOLOGY."""
+    epoch, joins = request.member_epoch, request.member_epoch == JOINS
+    subtopologies = request.topology.subtopologies if request.topology else []
+    lists = request.active_tasks, request.standby_tasks, request.warmup_tasks
+    names = request.member_id, request.group_id, request.instance_id, request.rack_id
+    rules = [
+        (any(each.source_topic_regex for each in subtopologies),
+         "Regular expressions for source topics are not supported yet."),
+        *((text == "", f"{name}Id can't be empty.")
+          for name, text in zip(("Member", "Group", "Instance", "Rack"), names, strict=True)),
+        (joins and request.rebalance_timeout_ms == -1,
+         "RebalanceTimeoutMs must be provided in first request."),
+        *((joins and listed != [], f"{role}Tasks must be empty when (re-)joining.")
+          for role, listed in zip(("Active", "Standby", "Warmup"), lists, strict=True)),
+        (joins and not request.topology, "Topology must be non-null when (re-)joining."),
+        (epoch == LEAVES_FOR_A_WHILE and request.instance_id is None, "InstanceId can't be null."),
+        (epoch < LEAVES_FOR_A_WHILE,
+         f"MemberEpoch is {epoch}, but must be greater than or equal to -2."),
+        (None in lists and lists != (None, None, None),
+         "If one task-type is non-null, all must be non-null."),
+        (not joins and request.topology, "Topology can only be provided when (re-)joining."),
+    ]  # fmt: skip
+    for is_broken, problem in rules:
+        if is_broken:
+            raise ApiError(ErrorCode.INVALID_REQUEST, problem)
+    topology.check(subtopologies)
+
+
+def heartbeat(
+    shard: GroupTable,
+    request: StreamsGroupHeartbeatRequest,
+    version: int,
+    client_id: str,
+    client_host: str,
+    turn: Turn,
+    respond: Respond,
+) -> None:
+    """Handle a heartbeat that has passed `check`. `respond` is called when its content is
+    committed. Raises ApiError."""
+    member_id, epoch = request.member_id, request.member_epoch
+    response = StreamsGroupHeartbeatResponse(member_id=member_id, member_epoch=epoch)
+
+    def done(later: Turn, error: ErrorCode) -> None:
+        respond(later, StreamsGroupHeartbeatResponse(error_code=error) if error else response)
+
+    with conversion.draft_of(
+        shard, request.group_id, turn, creates=epoch == JOINS, kind=StreamsGroup
+    ) as draft:
+        group = draft.group
+        assert isinstance(group, StreamsGroup)
+        if epoch < JOINS:
+            member = group.find(member_id, request.instance_id)
+            if request.shutdown_application:
+                group.shutdown_by = member_id
+            # The request has no field for a reason, so our admin client uses that of the rack.
+            reason = request.rack_id or ""
+            cause = leaving_cause(reason if reason.startswith(BY_AN_ADMIN) else "")
+            transitions.leave(shard, group, member, epoch, turn, done, cause)
+            return
+        settings = shard.settings.streams_of(group.id)
+        if group.is_empty:
+            group.shutdown_by = None
+            group.delayed_until_ms = turn.now_ms + settings.initial_rebalance_delay_ms
+        owned = None
+        if request.active_tasks is not None:
+            owned = parts_of(
+                request.active_tasks, request.standby_tasks or (), request.warmup_tasks or ()
+            )
+        transitions.check_room(
+            shard, group, group.facts.static.get(request.instance_id or "", member_id)
+        )
+        before = transitions.find_member(draft, member_id, request.instance_id, epoch, owned)
+        said = _said(before, request, client_id, client_host)
+        member = _advance(draft, group, request, before, said, owned, turn)
+        if request.shutdown_application:
+            group.shutdown_by = member_id
+        draft.then.append(lambda later: transitions.renew_session(shard, group, member, later))
+        response.member_epoch = member.epoch
+        response.heartbeat_interval_ms = settings.heartbeat_interval_ms
+        response.task_offset_interval_ms = settings.task_offset_interval_ms
+        response.acceptable_recovery_lag = settings.acceptable_recovery_lag
+        response.status = list(_statuses(shard, group, member, version, turn))
+        # Kafka sends tasks only when they change, so a member can miss them with a response.
+        tasks = member.assigned.keys()
+        if epoch == JOINS or tasks != before.assigned.keys() or owned not in (None, tasks):
+            response.active_tasks, response.standby_tasks, response.warmup_tasks = task_lists(tasks)
+        response.endpoint_information_epoch, endpoints = group.endpoints(shard.image())
+        if response.endpoint_information_epoch != request.endpoint_information_epoch:
+            response.partitions_by_user_endpoint = endpoints
+        draft.commit(turn, done)
+
+
+def _said(
+    member: ConsumerMember, request: StreamsGroupHeartbeatRequest, client_id: str, client_host: str
+) -> ConsumerMember:
+    """The member with the properties that the request changes."""
+    terms, tags, timeout_ms = member.streams, request.client_tags, request.rebalance_timeout_ms
+    endpoint = records.address(request.user_endpoint)
+    return msgspec.structs.replace(
+        member,
+        instance_id=said_or(request.instance_id, member.instance_id),
+        rack_id=said_or(request.rack_id, member.rack_id),
+        client_id=client_id,
+        client_host=client_host,
+        rebalance_timeout_ms=member.rebalance_timeout_ms if timeout_ms == -1 else timeout_ms,
+        streams=StreamsTerms(
+            said_or(request.process_id, terms.process_id),
+            request.topology.epoch if request.topology else terms.topology_epoch,
+            terms.tags if tags is None else tuple(sorted((tag.key, tag.value) for tag in tags)),
+            endpoint if request.member_epoch == JOINS else endpoint or terms.endpoint,
+        ),
+    )
+
+
+def _advance(
+    draft: Draft,
+    group: StreamsGroup,
+    request: StreamsGroupHeartbeatRequest,
+    before: ConsumerMember,
+    said: ConsumerMember,
+    owned: Collection[Part] | None,
+    turn: Turn,
+) -> ConsumerMember:
+    """Apply a member's request, and advance the group as `transitions.advance_group` does."""
+    shard, is_new, cause = draft.shard, said.id not in group.members, ""
+    if request.topology is not None:
+        _take_topology(draft, group, request.topology)
+    if is_new or said != before:
+        draft.add(records.member_entry(group.id, said))
+    if is_new:
+        cause = f"{said.id} joined"
+        draft.then.append(lambda later: tracing.subscribed(group, said, later, is_new=True))
+    elif _for_assignor(said) != _for_assignor(before):
+        cause = f"{said.id} has another process, rack or tags"
+    configured = group.configured(shard.image())
+    _take_tasks(group, configured, request, [p for p in owned or () if p not in before.assigned])
+    basis = group.basis(shard.settings, shard.image())
+    if basis != group.facts.basis and not cause:
+        is_setting = basis.configs != group.facts.basis.configs
+        cause = "its settings have changed" if is_setting else traces.TOPICS_CHANGED
+    if cause or group.is_stale:
+        transitions.bump_epoch(draft, turn, cause, always=bool(cause))
+        draft.then.append(lambda later: group.topics_counted())
+    if group.epoch > group.assignment_epoch and turn.now_ms >= group.delayed_until_ms:
+        _assign(draft, group, configured, turn)
+    return transitions.move(draft, before, owned, is_new=is_new)
+
+
+def _for_assignor(member: ConsumerMember) -> tuple[object, ...]:
+    """The properties of a member whose change begins a new epoch."""
+    return member.rack_id, msgspec.structs.replace(member.streams, endpoint=None)
+
+
+def _take_topology(draft: Draft, group: StreamsGroup, said: Topology) -> None:
+    """Store the first topology. Raises ApiError for another one, unless it has an older epoch."""
+    said = Topology(said.epoch, sorted(said.subtopologies, key=lambda each: each.subtopology_id))
+    if group.assignment_epoch == NO_EPOCH:
+        draft.add(records.topology_entry(group.id, said))
+        # Members that wait for the first assignment need an epoch, and 0 would mean that they join.
+        first = max(group.epoch, 1)
+        draft.add(
+            records.epoch_entry(draft.shard, group, first, 0),
+            records.target_epoch_entry(group.id, first, 0),
+        )
+    elif said.epoch >= group.facts.topology.epoch and said != group.facts.topology:
+        raise ApiError(ErrorCode.INVALID_REQUEST, "Topology updates are not supported yet.")
+
+
+def _take_tasks(
+    group: StreamsGroup,
+    configured: topology.ConfiguredTopology,
+    request: StreamsGroupHeartbeatRequest,
+    unassigned: list[Part],
+) -> None:
+    """Keep the offsets that a member reports for tasks of the topology. Raises ApiError if it owns
+    a task that neither the topology nor the member has."""
+    counts = configured.tasks
+    revoking = group.members[request.member_id].revoking
+    strange = sorted(part for part in unassigned if part not in revoking and not configured.status)
+    for name, index in (task for role in ROLES for task in tasks_of(strange, role)):
+        if not 0 <= index < counts.get(name, 0):
+            text = f"Subtopology {name} does not exist in the topology."
+            if name in counts:
+                text = (
+                    f"Task {index} for subtopology {name} is invalid. Number of tasks for this "
+                    f"subtopology: {counts[name]}"
+                )
+            raise ApiError(ErrorCode.INVALID_REQUEST, text)
+    for known, said in (
+        (group.task_offsets, request.task_offsets),
+        (group.task_end_offsets, request.task_end_offsets),
+    ):
+        if said is not None:
+            known[request.member_id] = {
+                (each.subtopology_id, each.partition): each.offset
+                for each in said
+                if 0 <= each.partition < counts.get(each.subtopology_id, 0)
+            }
+
+
+def _assign(
+    draft: Draft, group: StreamsGroup, configured: topology.ConfiguredTopology, turn: Turn
+) -> None:
+    """Compute the target assignment. It is empty while the topics are not ready."""
+    assigned = assignor.assign(
+        {member.id: member.streams.process_id for member in group.members.values()},
+        {
+            id: assignor.Tasks(*(frozenset(tasks_of(parts, role)) for role in (ACTIVE, STANDBY)))
+            for id, parts in group.facts.target.items()
+        },
+        {} if configured.status else configured.tasks,
+        () if configured.status else configured.stateful,
+        draft.shard.settings.streams_of(group.id).standby_replicas,
+        group.task_offsets,
+    )
+    target = {
+        id: frozenset(part_of(ACTIVE, task) for task in tasks.active)
+        | {part_of(STANDBY, task) for task in tasks.standby}
+        for id, tasks in assigned.items()
+    }
+    transitions.set_target(draft, target, assignor.STICKY, turn)
+
+
+def _statuses(
+    shard: GroupTable, group: StreamsGroup, member: ConsumerMember, version: int, turn: Turn
+) -> Iterator[Status]:
+    own, epoch = member.streams.topology_epoch, group.facts.topology.epoch
+    if own < epoch:
+        text = f"The member's topology epoch {own} is behind the group's topology epoch {epoch}."
+        yield Status(StatusCode.STALE_TOPOLOGY, text)
+    if turn.now_ms < group.delayed_until_ms:
+        text = "Assignment delayed due to the configured initial rebalance delay."
+        yield Status(StatusCode.ASSIGNMENT_DELAYED, text)
+    if status := group.configured(shard.image()).status:
+        yield Status(status.status_code, status.status_detail)
+    if group.shutdown_by is not None:
+        yield Status(
+            StatusCode.SHUTDOWN_APPLICATION,
+            f"Streams group member {group.shutdown_by} encountered a fatal error and requested a "
+            "shutdown for the entire application.",
+        )
+    tags = dict(member.streams.tags)
+    missing = [tag for tag in shard.settings.streams_of(group.id).rack_tags if tag not in tags]
+    if missing and version >= MISSING_TAGS_VERSION:
+        yield Status(
+            StatusCode.MISSING_CLIENT_TAGS,
+            "Missing required client tags for rack-aware standby assignment: "
+            f"[{', '.join(missing)}]. Configure them via 'client.tag.<tagKey>' in your Streams "
+            "config.",
+        )

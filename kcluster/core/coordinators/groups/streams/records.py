@@ -1,0 +1,203 @@
+"""Converts the state of a streams group to records of `__consumer_offsets`, and back.
+
+The functions are those of `Records` in `consumer/records.py`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from kcluster.core.coordinators.groups.consumer.member import (
+    ConsumerMember,
+    Held,
+    MemberState,
+    Part,
+    StreamsTerms,
+)
+from kcluster.core.coordinators.groups.consumer.records import Entry, known_member
+from kcluster.core.coordinators.groups.streams.group import (
+    ACTIVE,
+    Basis,
+    StreamsGroup,
+    part_of,
+    parts_of,
+    task_lists,
+)
+from kcluster.wire.messages.streams_group_heartbeat import Endpoint, KeyValue, Topology
+from kcluster.wire.records import streams_group_records as wire
+
+if TYPE_CHECKING:
+    from kcluster.core.coordinators.groups.table import GroupTable
+    from kcluster.wire.records.group_records import Key, Value
+
+_STATES: Final = {
+    1: MemberState.STABLE,
+    2: MemberState.UNREVOKED_PARTITIONS,
+    3: MemberState.UNRELEASED_PARTITIONS,
+}
+"""Kafka numbers the states of streams members from 1, and those of consumers from 0."""
+_NUMBERS: Final = {state: number for number, state in _STATES.items()}
+
+
+# --- entries ------------------------------------------------------------------------------
+
+
+def topology_entry(group_id: str, topology: Topology) -> Entry:
+    value = wire.StreamsGroupTopologyValue(topology.epoch, topology.subtopologies)
+    return wire.StreamsGroupTopologyKey(group_id), value
+
+
+def epoch_entry(shard: GroupTable, group: StreamsGroup, epoch: int, hashed: int) -> Entry:
+    basis = group.basis(shard.settings, shard.image())
+    value = wire.StreamsGroupMetadataValue(epoch, hashed, basis.validated_epoch, basis.configs)
+    return wire.StreamsGroupMetadataKey(group.id), value
+
+
+def member_entry(group_id: str, member: ConsumerMember) -> Entry:
+    terms = member.streams
+    return wire.StreamsGroupMemberMetadataKey(group_id, member.id), (
+        wire.StreamsGroupMemberMetadataValue(
+            member.instance_id,
+            member.rack_id,
+            member.client_id,
+            member.client_host,
+            member.rebalance_timeout_ms,
+            terms.topology_epoch,
+            terms.process_id,
+            terms.endpoint and Endpoint(*terms.endpoint),
+            [KeyValue(*each) for each in terms.tags],
+        )
+    )
+
+
+def target_epoch_entry(group_id: str, epoch: int, wall_ms: int) -> Entry:
+    value = wire.StreamsGroupTargetAssignmentMetadataValue(epoch, wall_ms)
+    return wire.StreamsGroupTargetAssignmentMetadataKey(group_id), value
+
+
+def target_entry(group_id: str, member_id: str, target: Iterable[Part]) -> Entry:
+    value = wire.StreamsGroupTargetAssignmentMemberValue(*task_lists(target))
+    return wire.StreamsGroupTargetAssignmentMemberKey(group_id, member_id), value
+
+
+def current_entry(group_id: str, member: ConsumerMember) -> Entry:
+    state = _NUMBERS.get(member.state, MemberState.UNKNOWN.value)
+    value = wire.StreamsGroupCurrentMemberAssignmentValue(
+        member.epoch, member.previous_epoch, state, *_told(member.assigned), *_told(member.revoking)
+    )
+    return wire.StreamsGroupCurrentMemberAssignmentKey(group_id, member.id), value
+
+
+def _told(held: Held) -> list[list[wire.HeldTaskIds]]:
+    lists = [
+        [wire.HeldTaskIds(each.subtopology_id, each.partitions) for each in listed]
+        for listed in task_lists(held)
+    ]
+    for each in lists[0]:
+        tasks = ((each.subtopology_id, index) for index in each.partitions)
+        each.assignment_epochs = [held[part_of(ACTIVE, task)] for task in tasks]
+    return lists
+
+
+def member_tombstones(group_id: str, member_id: str) -> list[Entry]:
+    return [
+        (wire.StreamsGroupCurrentMemberAssignmentKey(group_id, member_id), None),
+        (wire.StreamsGroupTargetAssignmentMemberKey(group_id, member_id), None),
+        (wire.StreamsGroupMemberMetadataKey(group_id, member_id), None),
+    ]
+
+
+def group_tombstones(group: StreamsGroup) -> list[Entry]:
+    """Entries that delete all records of a group without members, in Kafka's order."""
+    assert not group.members
+    return [
+        (wire.StreamsGroupTargetAssignmentMetadataKey(group.id), None),
+        (wire.StreamsGroupMetadataKey(group.id), None),
+        (wire.StreamsGroupTopologyKey(group.id), None),
+    ]
+
+
+# --- replay -------------------------------------------------------------------------------
+
+
+def replay(group: StreamsGroup, key: Key, value: Value | None) -> None:
+    facts = group.facts
+    member_id = getattr(key, "member_id", "")
+    match value:
+        case wire.StreamsGroupTopologyValue(epoch, subtopologies):
+            facts.topology = Topology(epoch, subtopologies)
+            facts.inputs = {
+                each.subtopology_id: sorted(
+                    {*each.source_topics, *(topic.name for topic in each.repartition_source_topics)}
+                )
+                for each in subtopologies
+            }
+            group.is_stale = True
+        case wire.StreamsGroupMetadataValue(epoch, hashed, validated_epoch, configs):
+            facts.epoch, facts.metadata_hash = epoch, hashed
+            facts.basis = Basis(validated_epoch, configs)
+        case wire.StreamsGroupTargetAssignmentMetadataValue(epoch):
+            facts.assignment_epoch = epoch
+        case wire.StreamsGroupTargetAssignmentMemberValue(active, standby, warmup):
+            facts.target[member_id] = parts_of(active, standby, warmup)
+        case wire.StreamsGroupMemberMetadataValue():
+            group.put_member(_introduced(known_member(group, member_id), value))
+        case wire.StreamsGroupCurrentMemberAssignmentValue():
+            group.put_member(_standing(known_member(group, member_id), value))
+        case None if isinstance(key, wire.StreamsGroupMemberMetadataKey):
+            # The three records of a member are always deleted together.
+            group.drop_member(member_id)
+            facts.target.pop(member_id, None)
+        case _:
+            pass
+
+
+def address(endpoint: Endpoint | None) -> tuple[str, int] | None:
+    return None if endpoint is None else (endpoint.host, endpoint.port)
+
+
+def _introduced(
+    member: ConsumerMember, said: wire.StreamsGroupMemberMetadataValue
+) -> ConsumerMember:
+    return msgspec.structs.replace(
+        member,
+        instance_id=said.instance_id,
+        rack_id=said.rack_id,
+        client_id=said.client_id,
+        client_host=said.client_host,
+        rebalance_timeout_ms=said.rebalance_timeout_ms,
+        streams=StreamsTerms(
+            said.process_id,
+            said.topology_epoch,
+            tuple((each.key, each.value) for each in said.client_tags),
+            address(said.user_endpoint),
+        ),
+    )
+
+
+def _standing(
+    member: ConsumerMember, stands: wire.StreamsGroupCurrentMemberAssignmentValue
+) -> ConsumerMember:
+    def held(*lists: list[wire.HeldTaskIds]) -> Held:
+        # Only active tasks have an epoch of their own.
+        found = dict.fromkeys(sorted(parts_of(*lists)), stands.member_epoch)
+        for each in lists[0]:
+            for index, since in zip(each.partitions, each.assignment_epochs or (), strict=False):
+                found[part_of(ACTIVE, (each.subtopology_id, index))] = since
+        return found
+
+    return msgspec.structs.replace(
+        member,
+        epoch=stands.member_epoch,
+        previous_epoch=stands.previous_member_epoch,
+        state=_STATES.get(stands.state, MemberState.UNKNOWN),
+        assigned=held(stands.active_tasks, stands.standby_tasks, stands.warmup_tasks),
+        revoking=held(
+            stands.active_tasks_pending_revocation,
+            stands.standby_tasks_pending_revocation,
+            stands.warmup_tasks_pending_revocation,
+        ),
+    )
