@@ -81,7 +81,7 @@ def test_leader_election_command_gives_a_leadership_back(cluster: LiveCluster) -
 def test_config_command_alters_and_describes_a_topic(cluster: LiveCluster, topic: str) -> None:
     def config(*arguments: str) -> str:
         named = ["--entity-type", "topics", "--entity-name", topic]
-        return command(cluster, "kafka.admin.ConfigCommand", *arguments, *named)
+        return command(cluster, "ConfigCommand", *arguments, *named)
 
     config("--alter", "--add-config", "retention.ms=700000,max.message.bytes=2000000")
     assert {"retention.ms=700000", "max.message.bytes=2000000"} <= set(config("--describe").split())
@@ -93,7 +93,7 @@ def test_config_command_alters_and_describes_a_topic(cluster: LiveCluster, topic
 def test_config_command_alters_and_describes_all_brokers(cluster: LiveCluster) -> None:
     def config(*arguments: str) -> str:
         named = ["--entity-type", "brokers", "--entity-default"]
-        return command(cluster, "kafka.admin.ConfigCommand", *arguments, *named)
+        return command(cluster, "ConfigCommand", *arguments, *named)
 
     config("--alter", "--add-config", "log.retention.ms=86400000")
     assert "log.retention.ms=86400000" in config("--describe")
@@ -154,7 +154,7 @@ def test_config_command_sets_shows_and_removes_quotas(cluster: LiveCluster) -> N
     tools.requires(cluster.bootstrap, "DescribeClientQuotas", "AlterClientQuotas")
 
     def configs(*arguments: str) -> str:
-        return command(cluster, "kafka.admin.ConfigCommand", *arguments)
+        return command(cluster, "ConfigCommand", *arguments)
 
     app = ["--entity-type", "clients", "--entity-name", "java-app"]
     pair = ["--entity-type", "users", "--entity-default", "--entity-type", "clients",
@@ -167,7 +167,7 @@ def test_config_command_sets_shows_and_removes_quotas(cluster: LiveCluster) -> N
     assert "request_percentage=12.5" in told
     assert "producer_byte_rate=77.0" in configs("--describe", *pair)
     refused = tools.refusal(
-        "kafka.admin.ConfigCommand", "--bootstrap-server", cluster.bootstrap, "--alter", *app,
+        "ConfigCommand", "--bootstrap-server", cluster.bootstrap, "--alter", *app,
         "--add-config", "controller_mutation_rate=5",
     )  # fmt: skip
     assert "controller_mutation_rate is refused" in refused

@@ -14,9 +14,6 @@ from tests.support.live.transactional_clients import ConfluentKafka, committed
 
 pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
 
-EMPTY, ONGOING, PREPARE_COMMIT = "0", "1", "2"
-"""As the records of `__transaction_state` have them."""
-
 
 def rows(cluster: LiveCluster, command: str, *arguments: str) -> list[dict[str, str]]:
     """The table that a command of TransactionsCommand prints."""
@@ -65,8 +62,8 @@ def test_dump_log_segments_decodes_the_states_of_a_transaction(cluster: LiveClus
     files = cluster.directory.glob("broker-*/__transaction_state-*/*.log")
     names = ",".join(str(file) for file in files if file.stat().st_size)
     out = tools.run("DumpLogSegments", "--transaction-log-decoder", "--files", names)
-    states = re.findall(rf'"transactionalId":"{topic}".*"transactionStatus":(\d)', out)
-    assert states[:3] == [EMPTY, ONGOING, PREPARE_COMMIT]
+    states = re.findall(rf'"transactionalId":"{topic}".*"transactionStatus":"(\w+)"', out)
+    assert states[:3] == ["Empty", "Ongoing", "PrepareCommit"]
 
 
 def test_java_writes_transactions_in_both_versions_of_the_protocol(

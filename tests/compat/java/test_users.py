@@ -16,7 +16,7 @@ from tests.support.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
 
-TOOL = "kafka.admin.ConfigCommand"
+TOOL = "ConfigCommand"
 SHA_256 = "SCRAM-SHA-256"
 
 
