@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from kcluster.basics.model import TopicPartition
 from kcluster.core import traces as t
 from kcluster.observe import shares
@@ -30,6 +32,18 @@ def test_deliveries_before_a_reset_are_not_counted() -> None:
     journal.by(6, 1, *(returned(7, 7, count, t.Returned.RELEASED) for count in (1, 2)))
     counts = [[one.count for one in each.deliveries] for each in returned_records(journal.events)]
     assert counts == [[1, 2, 3], [1, 2], [1]]
+
+
+def test_an_archived_record_is_followed_to_its_dead_letter() -> None:
+    journal = poisoned()
+    written = t.DeadLettersWritten("orders", 0, "jobs", 7, 7, "dlq.jobs", 1, 40, "")
+    given_up = t.DeadLettersWritten("orders", 0, "jobs", 20, 20, "dlq.jobs", -1, -1, "no room")
+    journal.by(6, 1, written, given_up)
+    texts = [text for _, _, text in returned_lines(returned_records(journal.events))]
+    assert texts[4] == "offset 7 written to dlq.jobs-1 offset 40"
+    assert texts[-1] == "offset 20 not written to dlq.jobs: no room"
+    waiting = replace(state(ShareRange(7, 7, "archiving", 5)), dead_letter_topic="dlq.jobs")
+    assert shares.repeated_text([waiting]).endswith("and waiting for the write to dlq.jobs")
 
 
 def test_of_many_ranges_the_rest_is_counted() -> None:

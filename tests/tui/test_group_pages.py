@@ -95,6 +95,17 @@ def test_the_page_of_a_share_group_shows_who_holds_which_records() -> None:
     assert_golden("share-group-80x24", "".join(lines[BROKERS_LINE + 1 : -1]))
 
 
+def test_the_page_of_a_share_group_shows_records_that_wait_for_their_dead_letter() -> None:
+    [orders] = group_examples.partitions("orders", 1)
+    jobs = group_examples.group("jobs", [], type="share")
+    watch = group_examples.watched(group_examples.Reading(jobs), seconds=1)
+    waiting = state(ShareRange(7, 7, "archiving", 5))
+    states = {orders: msgspec.structs.replace(waiting, dead_letter_topic="dlq.jobs")}
+    found = FetchedGroups(2_000, None, {"jobs": {orders: 7}}, [jobs], {}, {"jobs": states})
+    watch.take(found, group_examples.snapshot({orders: 50}))
+    assert "has ended; waits for the write to dlq.jobs" in shown((80, 24), ["enter"], watch)
+
+
 def test_groups_are_found_by_state_and_topic() -> None:
     text = shown((80, 24), [*"/empty", "enter"])
     assert "archive" in text

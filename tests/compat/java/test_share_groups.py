@@ -29,6 +29,7 @@ from tests.compat.java.applications import running, wait
 from tests.support.live import killing
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
+from tests.support.live.dead_letters import EXCEEDED, REJECTED, give_dead_letter_topic, letters_in
 
 pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
 
@@ -222,6 +223,31 @@ def test_explicit_acknowledgements(
         for poll in polls:
             assert re.fullmatch(poll, member.stdout.readline().decode().strip())
         wait(lambda: lag(queues.bootstrap, topic) == 0, member, "all records are finished")
+
+
+def test_rejected_and_released_records_get_dead_letters_although_leaders_are_killed(
+    queues: LiveCluster, classes: Path
+) -> None:
+    """SHR-13. The leader of the records and that of the letters die while the member works."""
+    topic, values = queues.topic(), ["accept", "release", "reject"] * 100
+    letters = give_dead_letter_topic(queues, topic)
+    producer = Producer({"bootstrap.servers": queues.bootstrap})
+    for value in values:
+        producer.produce(topic, value)
+    assert producer.flush(30) == 0
+    command = tools.java("ShareSteps", queues.bootstrap, topic, "1", classes=classes)
+    with running(command, subprocess.PIPE) as member:
+        assert member.stdout is not None
+        for victim in topic, letters:
+            leader = queues.leader(victim)
+            for _ in range(50):
+                assert member.stdout.readline()
+            queues.kill(leader)
+            queues.heal()
+        wait(lambda: lag(queues.bootstrap, topic) == 0, member, "all records are finished")
+    ends = {"release": (2, EXCEEDED), "reject": (1, REJECTED)}
+    expected = {(at, value, *ends[value]) for at, value in enumerate(values) if value in ends}
+    assert letters_in(queues, letters).keys() == expected
 
 
 # --- rights ---------------------------------------------------------------------------------
