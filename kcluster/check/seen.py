@@ -37,6 +37,7 @@ class RecordSeen(msgspec.Struct, frozen=True, gc=False):
     digest: int
     is_tombstone: bool
     value: bytes | None = None
+    headers: tuple[tuple[str, bytes | None], ...] = ()
 
 
 class BatchSeen(msgspec.Struct, frozen=True):

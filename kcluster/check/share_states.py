@@ -1,8 +1,8 @@
 """Checks the states of share-partitions that are committed in `__share_group_state`.
 
 A state has *lives*. A life begins when the state is created or reset, and ends with the next reset
-or with its deletion. Within a life, a record that is *final* (acknowledged or archived) stays
-final, and it becomes final only for a reason that the requests of members or the log show.
+or with its deletion. Within a life, a record that is *final* (acknowledged, archiving or archived)
+stays final, and it becomes final only for a reason that the requests of members or the log show.
 
 `share_deliveries` compares the responses of leaders with these lives. *Moments* are rising numbers,
 which order requests, responses and commits.
@@ -34,6 +34,7 @@ RULES: Final = {
     "SHR-9": "the end of a session releases all records of its member, and no others",
     "SHR-10": "a waiting fetch ends when records are free or the leader changes",
     "SHR-12": "the state topic stays bounded",
+    "SHR-13": "a dead letter is written while its record is stored as archiving",
 }
 """SHR-11 is only about progress, which `ShareState.unfinished` reports."""
 
@@ -47,6 +48,7 @@ class Terms:
     lock_limit: int
     is_earliest: bool
     is_read_committed: bool
+    has_dead_letters: bool = False
 
 
 @dataclass(slots=True)
@@ -111,12 +113,14 @@ class ShareState(msgspec.Struct, eq=False):
     def may_be_final(self, life: Life, offset: int) -> bool:
         """Whether a leader may have a reason to take the record for final."""
         return (
-            offset in life.accepted
-            or offset in life.rejected
+            offset in life.rejected
             or life.deliveries[offset] >= self.terms.delivery_limit
-            or offset < self.log_start
-            or self._is_void(offset)
+            or self.needs_no_letter(life, offset)
         )
+
+    def needs_no_letter(self, life: Life, offset: int) -> bool:
+        """Whether the record may be final for a reason that causes no dead letter."""
+        return offset in life.accepted or offset < self.log_start or self._is_void(offset)
 
     def _is_void(self, offset: int) -> bool:
         """Whether the offset may have no record for members."""

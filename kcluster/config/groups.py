@@ -22,6 +22,7 @@ _KINDS: Final = ("consumer", "share", "streams")
 
 AT_ONCE: Final = "A kcluster group coordinator assigns at once."
 DEAD_LETTER_TOPIC: Final = "errors.deadletterqueue.topic.name"
+DEAD_LETTER_COPY: Final = "errors.deadletterqueue.copy.record.enable"
 RACK_TAGS: Final = "streams.rack.aware.assignment.tags"
 
 _BY_DURATION: Final = (
@@ -40,7 +41,7 @@ GROUP_SETTINGS: Final = table(
     Definition("consumer.session.timeout.ms", _I, "45000", low=1,
          synonym="group.consumer.session.timeout.ms",
          doc="A member of the group that has sent no heartbeat for this time is removed."),
-    Definition("errors.deadletterqueue.copy.record.enable", _B, "false",
+    Definition(DEAD_LETTER_COPY, _B, "false",
          doc="Whether a record in the dead-letter topic has the key and value of the original."),
     Definition(DEAD_LETTER_TOPIC, _S, "",
          doc="The topic that gets a record for each one that the share group rejects, or has "

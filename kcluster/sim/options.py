@@ -222,7 +222,7 @@ def draw(seed: int) -> Options:
         groups=SimCluster.stream(seed, "groups").choice([0, 1, 1, 2]),
         consumer_groups=SimCluster.stream(seed, "consumer groups").choice([0, 0, 0, 1]),
         transactions=SimCluster.stream(seed, "transactions").choice([0, 0, 0, 0, 1, 1, 2]),
-        share_groups=SimCluster.stream(seed, "share groups").choice([0, 0, 0, 0, 1, 1, 2]),
+        share_groups=_share_groups(SimCluster.stream(seed, "share groups")),
         session_consumers=session_consumers,
         keys=keys if is_compacted or "config" in changes else 0,
         is_compacted=is_compacted,
@@ -233,6 +233,12 @@ def draw(seed: int) -> Options:
         snapshot_records=choice.choice([0, 20, 100]),
         settings=settings,
     )
+
+
+def _share_groups(random: Random) -> int:
+    """The number of share groups. A third one has a dead-letter topic."""
+    count = random.choice([0, 0, 0, 0, 1, 1, 2])
+    return count + (count == 2 and random.random() < 0.5)
 
 
 def _compaction(random: Random, keeps_tombstones: bool) -> dict[str, str]:

@@ -214,7 +214,7 @@ class Simulation:
         cluster = self.cluster
         cluster.start_all()
         admin = self._client("admin")
-        admin.run_task(self.shares.configure(admin))
+        admin.run_task(self.shares.configure(admin, self.watch))
         cluster.run_until(lambda: admin.running == 0, START_BOUND_MS, "the groups are configured")
         for topic, partitions in self.topics.items():
             admin.run_task(create_topic(admin, topic, partitions, REPLICAS))

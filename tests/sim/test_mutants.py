@@ -87,7 +87,7 @@ def test_every_rule_of_transactions_that_the_simulation_checks_has_a_mutant():
 
 def test_every_rule_of_share_groups_has_a_mutant():
     broken = {part.strip() for mutant in ALL_MUTANTS.values() for part in mutant.breaks.split(",")}
-    assert {f"SHR-{number}" for number in range(1, 13)} <= broken
+    assert {f"SHR-{number}" for number in range(1, 14)} <= broken
 
 
 def test_names_are_unique_and_have_no_spaces_or_capitals():

@@ -1,4 +1,4 @@
-"""Share groups with simulated faults: SHR-1 to SHR-12 hold, and every record becomes final."""
+"""Share groups with simulated faults: SHR-1 to SHR-13 hold, and every record becomes final."""
 
 import pytest
 
@@ -16,9 +16,16 @@ def test_share_groups_survive_the_faults_of_a_seed(seed):
     assert outcome.reached.keys() & {"last permitted delivery", "lock renewed"}
 
 
+@pytest.mark.long
+def test_dead_letters_survive_the_faults_of_some_seeds():
+    outcomes = [run(Trial(seed, share_groups=3)) for seed in range(1, 9)]
+    assert [each.failure for each in outcomes] == [None] * len(outcomes)
+    assert any(each.reached.get("dead letter repeated") for each in outcomes)
+
+
 def test_the_seed_decides_on_share_groups_unless_their_number_is_given():
-    seeds = {draw(seed).share_groups: seed for seed in range(1, 30)}
-    assert seeds.keys() == {0, 1, 2}
+    seeds = {draw(seed).share_groups: seed for seed in range(1, 60)}
+    assert seeds.keys() == {0, 1, 2, 3}
     for drawn, seed in seeds.items():
         assert len(Simulation(seed).shares.plans) == drawn
         assert not Simulation(seed, share_groups=0).shares.plans

@@ -85,7 +85,11 @@ def sim(
         default="",
     ),
     share_groups: int | None = option(
-        "--share-groups N", "Number of share groups; by default the seed decides.", min=0, max=10
+        "--share-groups N",
+        "Number of share groups; from the third on, they have dead letters. "
+        "By default the seed decides.",
+        min=0,
+        max=10,
     ),
     timeout: str = option("--timeout TIME", "Maximum real time for a seed.", "5m"),
     output_format: OutputFormat = Format.TABLE,

@@ -69,6 +69,8 @@ RARE_STATES: Final = {
     "acknowledged too late": "a member acknowledged a record that it no longer held",
     "last permitted delivery": "a record was delivered as often as its share group allows",
     "delivery by a replaced leader": "a leader delivered records after another was elected",
+    "dead letter repeated": "a share group wrote a second dead letter for a record",
+    "dead letter given up": "a share group archived a record without its dead letter",
     "share leader fenced": "the share coordinator refused a leader of an older epoch",
     "share state outdated": "a leader wrote a state from before a reset",
     "late share state refused": "a snapshot arrived twice, or after a later one",

@@ -25,6 +25,7 @@ from kcluster.core.broker.bus_requests import RESPONSE_MS
 from kcluster.core.broker.shares.state_topic import LONGEST_PAUSE_MS
 from kcluster.core.turn import Disconnected, Event, Received, Request, StoodStill
 from kcluster.errors import ErrorCode
+from kcluster.sim.checks.dead_letters import LetterWatch
 from kcluster.sim.checks.watch import Watch, batches_seen
 from kcluster.sim.clients.raw import Call, SimClient, decode_response, request_of
 from kcluster.sim.process import Asked, Process
@@ -116,6 +117,7 @@ class ShareWatch:
         """The broker of each connection that has had a request of a share session."""
         self._batches_read: Counter[int] = Counter()
         """By partition of the state topic."""
+        self._letters = LetterWatch(watch, reached)
         cluster.watchers.append(self._turned)
         cluster.network.sent_hooks.append(self._message_sent)
 
@@ -144,6 +146,7 @@ class ShareWatch:
     def _turned(self, process: Process, events: list[Event]) -> None:
         if process.id == COORDINATOR:
             return
+        self._letters.read_letters()
         self._read_states()
         broker, now_ms = self._brokers[process.incarnation], self._cluster.now_ms
         stamp = self._stamp_of(process)
@@ -237,7 +240,11 @@ class ShareWatch:
             state.topic_size = sum(topic_id == key.topic_id for topic_id, _ in partitions)
             first = self.deliveries(key._replace(partition=0)).state
             state.is_added = 0 < first.topic_size <= key.partition and not first.resets
+        life = state.life
+        before = life.snapshot if life is not None else None
         state.committed(snapshot, next(self.moments))
+        if state.terms.has_dead_letters and before and life is not None and life is state.life:
+            self._letters.committed(state, life, before)
 
     # --- requests and responses -----------------------------------------------------------
 

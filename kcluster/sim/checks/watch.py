@@ -478,4 +478,5 @@ def _batch_seen(whole: bytes, has_keys: bool) -> BatchSeen:
 def record_seen(record: Record) -> RecordSeen:
     parts = (record.timestamp, record.value, list(record.headers))
     digest = zlib.crc32(repr(parts).encode())
-    return RecordSeen(record.offset, record.key, digest, record.value is None, record.value)
+    value, headers = record.value, tuple(record.headers)
+    return RecordSeen(record.offset, record.key, digest, value is None, value, headers)

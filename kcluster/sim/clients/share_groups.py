@@ -8,11 +8,14 @@ from typing import Any, Final
 
 from kcluster.basics.model import SHARE_STATE_TOPIC, TopicPartition
 from kcluster.check.history import History
+from kcluster.config.groups import DEAD_LETTER_COPY, DEAD_LETTER_TOPIC
+from kcluster.core.broker.shares.dead_letters import ENABLED
 from kcluster.core.metadata.image import GROUP_RESOURCE
+from kcluster.sim.checks.dead_letters import LETTERS
 from kcluster.sim.checks.rare import RareStates
 from kcluster.sim.checks.share_watch import STATE_PARTITIONS, ShareClient, ShareWatch
 from kcluster.sim.checks.watch import Watch
-from kcluster.sim.clients.admin import alter_config
+from kcluster.sim.clients.admin import alter_config, create_topic
 from kcluster.sim.clients.group_members import find_coordinator
 from kcluster.sim.clients.raw import Call, SimClient, Sleep, Step, Task
 from kcluster.sim.clients.share_members import ShareMember, SharePlan
@@ -34,6 +37,8 @@ LIMITS: Final = {
     "group.share.partition.max.record.locks": [8, 30, 2_000],
 }
 """The values that a seed may have. Some are lower than users may configure."""
+PLAIN_GROUPS: Final = 2
+"""So many groups have no dead-letter topic. All further ones have."""
 EMPTY_WITHIN_MS: Final = 3_000
 """How long the administrator tries. That is enough for the sessions of all members to expire."""
 
@@ -46,7 +51,9 @@ class ShareLoad:
             choice.choice(each) for each in LIMITS.values()
         ]
         self.plans = [
-            SharePlan.draw(f"shares-{number}", choice, (lock_ms, deliveries, locks))
+            SharePlan.draw(
+                f"shares-{number}", choice, (lock_ms, deliveries, locks), number >= PLAIN_GROUPS
+            )
             for number in range(count)
         ]
         self._members: list[ShareMember] = []
@@ -60,13 +67,21 @@ class ShareLoad:
         limits = dict(zip(LIMITS, map(str, self._limits), strict=True))
         return SHARE_SETTINGS | limits | {"share.coordinator.state.topic.min.isr": min_isr}
 
-    def configure(self, client: SimClient) -> Task:
+    def configure(self, client: SimClient, watch: Watch) -> Task:
         """Give the groups their settings. A broker has them when it knows a later topic."""
         for plan in self.plans:
             reset = "earliest" if plan.terms.is_earliest else "latest"
             level = "read_committed" if plan.terms.is_read_committed else "read_uncommitted"
             for name, value in ("share.auto.offset.reset", reset), ("share.isolation.level", level):
                 yield from alter_config(client, plan.group, name, value, GROUP_RESOURCE)
+        for plan in self.plans[PLAIN_GROUPS:]:
+            for name, value in (DEAD_LETTER_TOPIC, LETTERS.topic), (DEAD_LETTER_COPY, "true"):
+                yield from alter_config(client, plan.group, name, value, GROUP_RESOURCE)
+        if self.plans[PLAIN_GROUPS:]:
+            watch.keyed_topics.add(LETTERS.topic)  # The checks then keep its records.
+            configs = {ENABLED: "true", "cleanup.policy": "delete"}
+            configs |= {"retention.ms": "-1", "retention.bytes": "-1"}
+            yield from create_topic(client, LETTERS.topic, 1, 3, configs=configs)
 
     def begin(
         self,

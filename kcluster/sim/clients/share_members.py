@@ -42,11 +42,13 @@ class SharePlan:
     """Whether an administrator resets and deletes its offsets, and deletes the group."""
 
     @staticmethod
-    def draw(group: str, choice: Random, limits: tuple[int, int, int]) -> SharePlan:
+    def draw(
+        group: str, choice: Random, limits: tuple[int, int, int], has_dead_letters: bool
+    ) -> SharePlan:
         """`limits` are the first three fields of `Terms`, which all groups have in common."""
         return SharePlan(
             group,
-            Terms(*limits, choice.random() < 0.6, choice.random() < 0.5),
+            Terms(*limits, choice.random() < 0.6, choice.random() < 0.5, has_dead_letters),
             choice.choice([1, 2, 3, 4]),
             choice.choice([0.05, 0.3, 0.6]),
             choice.choice([0.02, 0.1, 0.4]),

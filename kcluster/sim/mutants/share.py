@@ -27,7 +27,8 @@ SHARE_GROUPS = 2
 def _mutant(
     name: str, what: str, breaks: str, bugs: tuple[str, ...], patches: tuple[Patch, ...]
 ) -> Mutant:
-    return Mutant(name, what, breaks, bugs, patches, groups=0, share_groups=SHARE_GROUPS)
+    count = SHARE_GROUPS + (breaks == "SHR-13")  # A third group has a dead-letter topic.
+    return Mutant(name, what, breaks, bugs, patches, groups=0, share_groups=count)
 
 
 def _set_accepted(self: Any, runs: Any, before: Any, after: Any) -> None:
@@ -102,6 +103,15 @@ def _takes_any_order(was: Any) -> Any:
 
 def _stores_no_archived(was: Any) -> Any:
     return lambda self: [each for each in was(self) if each.delivery_state != ARCHIVED]
+
+
+def _archives_what_it_reads(was: Any) -> Any:
+    def load(self: Any, snapshot: Any) -> None:
+        was(self, snapshot)
+        if self.flight is not None:
+            self._archive([(run.first, run.end) for run in self.flight.archiving(1, 0)])
+
+    return load
 
 
 def _is_open_until_full(was: Any) -> Any:
@@ -264,5 +274,10 @@ SHARE_MUTANTS = by_name(
         "keeps-states-of-deleted-topics",
         "the share coordinator keeps the states of deleted topics",
         "SHR-12", ("KAFKA-19695",), patch(ShareStateShard, "forget_deleted_topics", always(None)),
+    ),
+    _mutant(
+        "new-leader-writes-no-letters",
+        "a new leader archives the records that are stored as archiving, without dead letters",
+        "SHR-13", (), patch(SharePartition, "_load", _archives_what_it_reads),
     ),
 )  # fmt: skip

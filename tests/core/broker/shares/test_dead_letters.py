@@ -3,23 +3,28 @@
 from __future__ import annotations
 
 import itertools
+import subprocess
+import sys
 from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
 from kcluster.basics.model import COORDINATOR, TopicPartition
+from kcluster.config.groups import DEAD_LETTER_COPY, DEAD_LETTER_TOPIC
 from kcluster.core import traces
 from kcluster.core.broker.shares import dead_letter_batch, dead_letters
 from kcluster.core.broker.shares.dead_letters import AUTO_CREATE, ENABLED, PAUSES_MS, TIMEOUT_MS
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE
 from kcluster.errors import ErrorCode
+from kcluster.wire.acl import Acl, Operation, Pattern, Permission, Resource
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import decode, encode
 from kcluster.wire.messages import create_topics as create
 from kcluster.wire.records import batches
 from kcluster.wire.records.compression import Compression
+from kcluster.wire.security import Security
 from tests.support.core.broker.shares.stage import (
     ACCEPT,
     GAP,
@@ -34,7 +39,7 @@ from tests.support.core.broker.shares.stage import (
 from tests.support.core.broker.stage import batch, produce, produced
 
 TOPIC, TOPIC_ID = "dlq.orders", bytes(range(64, 80))
-NAME, COPY = "errors.deadletterqueue.topic.name", "errors.deadletterqueue.copy.record.enable"
+NAME, COPY = DEAD_LETTER_TOPIC, DEAD_LETTER_COPY
 REJECTED, EXCEEDED = "Offset rejected by client.", "Offset delivery count exceeded the threshold."
 ARCHIVING = 3
 
@@ -42,8 +47,8 @@ ARCHIVING = 3
 class Letters(Queue):
     """The group has a dead-letter topic, into which records are copied, and two deliveries."""
 
-    def __init__(self, brokers: int = 1, *, exists: bool = True) -> None:
-        super().__init__(brokers, delivery_count_limit=2)
+    def __init__(self, brokers: int = 1, *, exists: bool = True, **more: Any) -> None:
+        super().__init__(brokers, delivery_count_limit=2, **more)
         self.set(GROUP_RESOURCE, "g", {NAME: TOPIC, COPY: "true"})
         if exists:
             self.create()
@@ -299,3 +304,27 @@ def test_a_deleted_or_invalid_record_gets_a_letter_without_a_copy() -> None:
     broker.log.advance_log_start(broker.turn, 1)
     worker.acknowledge((0, 2, REJECT))
     assert [each.value for each in queue.records()] == [None, None, b"valid"]
+
+
+def test_letters_need_no_acl_and_pass_a_quota_for_all_clients() -> None:
+    queue = Letters(security=Security(has_acls=True))
+    for resource, name in (Resource.GROUP, "g"), (Resource.TOPIC, "orders"):
+        acl = Acl(resource, Pattern.LITERAL, name, "User:*", "*", Operation.ALL, Permission.ALLOW)
+        queue.stage.dictate(r.AclCreated(acl))
+    queue.fill(1)
+    queue.stage.dictate(r.QuotaChanged((("client-id", None),), "producer_byte_rate", 1.0))
+    queue.reject()
+    assert (queue.stored(), queue.letters()) == ((1, []), [(0, 1, REJECTED)])
+
+
+def test_a_broker_imports_the_code_for_letters_only_when_it_has_one_to_write() -> None:
+    program = """
+import sys
+from tests.support.core.broker.shares.stage import REJECT, Queue
+worker = Queue().fill(1).worker()
+worker.fetch()
+assert not worker.acknowledge((0, 0, REJECT))
+print([name for name in sys.modules if "dead_letter" in name])
+"""
+    found = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True)
+    assert found.stdout.strip() == b"[]"

@@ -7,7 +7,12 @@ from collections.abc import Mapping
 import msgspec
 
 from kcluster.config import Settings
-from kcluster.config.groups import DEAD_LETTER_TOPIC, GROUP_SETTINGS, reset_duration_ms
+from kcluster.config.groups import (
+    DEAD_LETTER_COPY,
+    DEAD_LETTER_TOPIC,
+    GROUP_SETTINGS,
+    reset_duration_ms,
+)
 
 
 class ShareSettings(msgspec.Struct, frozen=True):
@@ -57,5 +62,5 @@ def settings_of(broker: Settings, own: Mapping[str, str]) -> ShareSettings:
         is_read_committed=text("share.isolation.level") == "read_committed",
         may_renew=text("share.renew.acknowledge.enable") == "true",
         dead_letter_topic=own.get(DEAD_LETTER_TOPIC, ""),
-        copies_dead_letters=text("errors.deadletterqueue.copy.record.enable") == "true",
+        copies_dead_letters=text(DEAD_LETTER_COPY) == "true",
     )

@@ -1,0 +1,73 @@
+"""Checks SHR-13, by comparing the committed states of share groups with their dead letters."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Any, Final
+
+from kcluster.basics.model import TopicPartition
+from kcluster.check.seen import require
+from kcluster.check.share_states import RULES, Life, ShareState
+from kcluster.core.event_rate_limit import SHOWN
+from kcluster.core.traces import DeadLettersWritten
+from kcluster.sim.checks.watch import Watch
+from kcluster.sim.process import Process
+from kcluster.wire.records.share_state_records import DeliveryState, ShareSnapshotValue
+
+LETTERS: Final = TopicPartition("dlq.shares", 0)
+"""The dead-letter topic of a simulation has only this partition."""
+
+Place = tuple[str, str, int, int]
+"""(group, topic, partition, offset)"""
+
+
+class LetterWatch:
+    def __init__(self, watch: Watch, reached: Counter[str]) -> None:
+        self._watch = watch
+        self._reached = reached
+        self._archiving: set[Place] = set()
+        self._written: set[Place] = set()
+        self._given_up: set[Place] = set()
+        self._failures = 0
+        self._batches_read = 0
+        watch.cluster.listeners.append(self._traced)
+
+    def _traced(self, process: Process, trace: Any) -> None:
+        if isinstance(trace, DeadLettersWritten) and trace.failure:
+            self._failures += 1
+            self._reached["dead letter given up"] += 1
+            for offset in range(trace.first_offset, trace.last_offset + 1):
+                self._given_up.add((trace.group, trace.topic, trace.partition, offset))
+
+    def read_letters(self) -> None:
+        if self._watch.state(LETTERS) is None:
+            return
+        log = self._watch.ledger.partition(self._watch.topic_id(LETTERS), LETTERS)
+        for batch in log.committed[self._batches_read :]:
+            self._batches_read += 1
+            for record in batch.records:
+                topic, index, offset, group, *_ = (value or b"" for _, value in record.headers)
+                place = group.decode(), topic.decode(), int(index), int(offset)
+                detail = f"{place} has a letter, and was never stored as archiving"
+                require(place in self._archiving, "SHR-13", RULES["SHR-13"], detail)
+                self._reached["dead letter repeated"] += place in self._written
+                self._written.add(place)
+
+    def committed(self, state: ShareState, life: Life, before: ShareSnapshotValue) -> None:
+        """Check the newest snapshot of a life, which has followed `before`."""
+        ended = set(range(max(before.start_offset, life.origin), life.snapshot.start_offset))
+        for batch in life.snapshot.state_batches:
+            offsets = range(batch.first_offset, batch.last_offset + 1)
+            if batch.delivery_state == DeliveryState.ARCHIVING:
+                self._archiving.update((state.key.group, *state.log.tp, at) for at in offsets)
+            elif batch.delivery_state == DeliveryState.ARCHIVED:
+                ended.update(offsets)
+        if self._failures >= SHOWN:
+            return  # Brokers may have given up further letters without a trace.
+        for offset in sorted(ended):
+            place = state.key.group, *state.log.tp, offset
+            state.require(
+                place in self._written or place in self._given_up
+                or state.needs_no_letter(life, offset),
+                "SHR-13", f"offset {offset} is archived without a letter",
+            )  # fmt: skip
