@@ -18,7 +18,7 @@ from collections.abc import Iterable
 from importlib import import_module
 from typing import TYPE_CHECKING, Annotated, ClassVar, Final, TypeAlias
 
-from kcluster.errors import CorruptLogError, RemoteProtocolError
+from kcluster.errors import ApiError, CorruptLogError, ErrorCode, RemoteProtocolError
 from kcluster.wire.codec.message import decode, encode
 from kcluster.wire.codec.plan import Message, Struct, valid_versions
 from kcluster.wire.codec.types import ZERO_UUID, Bytes, Int32, Int64, String, Uuid, versions
@@ -108,8 +108,16 @@ _KINDS: Final[tuple[tuple[type[Key], type[Value]], ...]] = (
 _VALUES: Final[dict[type[Key], type[Value]]] = dict(_KINDS)
 
 
+def _prefixed(prefix: int, message: Message, version: int) -> bytes:
+    """Raises ApiError with INVALID_REQUEST for a text that a request can have, but a record not."""
+    try:
+        return _PREFIX.pack(prefix) + encode(message, version)
+    except struct.error:
+        raise ApiError(ErrorCode.INVALID_REQUEST, "An id has more than 32767 bytes.") from None
+
+
 def encode_key(key: Key) -> bytes:
-    return _PREFIX.pack(key.KEY) + encode(key, 0)
+    return _prefixed(key.KEY, key, 0)
 
 
 def encode_value(value: Value) -> bytes:
@@ -117,7 +125,7 @@ def encode_value(value: Value) -> bytes:
     version = min(VALUE_VERSION, valid_versions(type(value)).high)
     if isinstance(value, OffsetCommitValue) and value.expire_timestamp >= 0:
         version = EXPIRING_VERSION
-    return _PREFIX.pack(version) + encode(value, version)
+    return _prefixed(version, value, version)
 
 
 def encoded(entries: Iterable[tuple[Key, Value | None]], wall_ms: int) -> list[Record]:
