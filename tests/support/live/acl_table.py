@@ -305,6 +305,13 @@ def _requests(ids: dict[str, bytes]) -> Iterator[tuple[str, int, dict[str, Any]]
             "include_authorized_operations": True,
         },
     )
+    # The epoch is invalid with a topology, so no group is created.
+    yield "StreamsGroupHeartbeat", -1, {
+        "group_id": "g", "member_id": "m", "member_epoch": -1,
+        "topology": {"subtopologies": [{"source_topics": ["orders"]}]},
+    }  # fmt: skip
+    yield "StreamsGroupDescribe", -1, {"group_ids": ["g", "h"]}
+    yield "StreamsGroupTopologyDescriptionUpdate", -1, {"group_id": "g", "member_id": "m"}
     yield "ListConfigResources", -1, {"resource_types": [2]}
     yield "DescribeTopicPartitions", -1, {"topics": topics()}
     yield "DescribeTopicPartitions", -1, {"topics": []}
