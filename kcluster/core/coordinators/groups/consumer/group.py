@@ -291,10 +291,10 @@ class ConsumerGroup:
         facts = self.facts
         old = facts.members.get(member.id)
         facts.members[member.id] = member
-        if member.instance_id is not None:
-            facts.static[member.instance_id] = member.id
         if old is not None:
             self._let_go(old)
+        if member.instance_id is not None:
+            facts.static[member.instance_id] = member.id
         for part in self._held_alone(member):
             facts.holders[part] = member.id
 
@@ -303,14 +303,9 @@ class ConsumerGroup:
         return (*member.assigned, *member.revoking)
 
     def drop_member(self, member_id: str) -> None:
-        facts = self.facts
-        member = facts.members.pop(member_id, None)
-        if member is None:
-            return
-        self._let_go(member)
-        instance_id = member.instance_id
-        if instance_id is not None and facts.static.get(instance_id) == member_id:
-            del facts.static[instance_id]
+        member = self.facts.members.pop(member_id, None)
+        if member is not None:
+            self._let_go(member)
 
     def drop_assignment(self, member_id: str) -> None:
         member = self.facts.members.get(member_id)
@@ -327,7 +322,10 @@ class ConsumerGroup:
             )
 
     def _let_go(self, member: ConsumerMember) -> None:
-        holders = self.facts.holders
+        """Free the member's instance id and its partitions."""
+        static, holders = self.facts.static, self.facts.holders
+        if member.instance_id is not None and static.get(member.instance_id) == member.id:
+            del static[member.instance_id]
         for part in (*member.assigned, *member.revoking):
             if holders.get(part) == member.id:
                 del holders[part]

@@ -254,6 +254,14 @@ def test_a_static_member_returns_to_its_tasks_without_a_rebalance() -> None:
     assert story.state == "Stable"
 
 
+def test_an_instance_id_is_free_when_its_member_has_joined_with_another_one() -> None:
+    story = StreamsStory()
+    story >> Thread("a", instance_id="i") << Given("a", 2, [0, 1])
+    story >> Thread("a", instance_id="j", epoch=0) << Given("a", 3, [0, 1])
+    story >> Thread("a", epoch=-1) << Given("a", -1)
+    story >> Thread("b", instance_id="i") << Given("b", 5, [0, 1])
+
+
 def test_traces_name_the_partitions_of_active_tasks_and_an_eviction() -> None:
     story = StreamsStory(standby_replicas=1).settle("a", "b")
     story.traces.clear()
