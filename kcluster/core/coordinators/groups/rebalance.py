@@ -271,9 +271,9 @@ def _write_members(shard: GroupTable, group: Group, turn: Turn) -> None:
 
     group.has_unwritten_leave = False
     assignments = {member.id: member.assignment for member in group.members.values()}
-    record = records.group_record(group, assignments, turn.wall_ms, is_settled=group.is_empty)
     group.member_writes += 1
     try:
+        record = records.group_record(group, assignments, turn.wall_ms, is_settled=group.is_empty)
         shard.append(turn, [record], done)
     except ApiError as error:
         group.member_writes -= 1

@@ -28,7 +28,6 @@ from kcluster.core.coordinators.groups.consumer.member import (
 from kcluster.wire.records import consumer_group_records as wire
 
 if TYPE_CHECKING:
-    from kcluster.core.coordinators.groups.table import GroupTable
     from kcluster.wire.records.group_records import Key, Value
 
 Entry = tuple["Key", "Value | None"]
@@ -39,7 +38,7 @@ _STATES = {state.value: state for state in MemberState}
 class Records(Protocol):
     """The module with the records of one type of groups."""
 
-    def epoch_entry(self, shard: GroupTable, group: Any, epoch: int, hashed: int) -> Entry: ...
+    def epoch_entry(self, shard: Any, group: Any, epoch: int, hashed: int) -> Entry: ...
     def member_entry(self, group_id: str, member: ConsumerMember) -> Entry: ...
     def target_epoch_entry(self, group_id: str, epoch: int, wall_ms: int) -> Entry: ...
     def target_entry(self, group_id: str, member_id: str, target: Iterable[Part]) -> Entry: ...
@@ -57,7 +56,7 @@ def records_of(group_type: str) -> Records:
 # --- entries ------------------------------------------------------------------------------
 
 
-def epoch_entry(shard: GroupTable, group: ConsumerGroup, epoch: int, hashed: int) -> Entry:
+def epoch_entry(shard: object, group: ConsumerGroup, epoch: int, hashed: int) -> Entry:
     return wire.ConsumerGroupMetadataKey(group.id), wire.ConsumerGroupMetadataValue(epoch, hashed)
 
 
