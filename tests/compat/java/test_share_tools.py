@@ -69,7 +69,7 @@ def queue(cluster: LiveCluster) -> Queue:
 
 def test_features_include_share_groups(cluster: LiveCluster) -> None:
     out = tools.run("FeatureCommand", "--bootstrap-server", cluster.bootstrap, "describe")
-    assert re.search(r"share\.version\s.*MaxVersion: 1\s+FinalizedVersionLevel: 1\s", out)
+    assert re.search(r"share\.version\s.*MaxVersion: 2\s+FinalizedVersionLevel: 2\s", out)
 
 
 def test_a_group_is_listed_described_and_deleted(queue: Queue) -> None:

@@ -78,6 +78,13 @@ def test_streams_counts_words_and_restores_its_counts_from_the_changelog(
 TEXT = "org.apache.kafka.connect.storage.StringConverter"
 
 
+def connect(main: str, *arguments: str) -> list[str]:
+    """The command for a worker. It has jars of its own, because the file connectors of 4.4.0 could
+    not be fetched, and those of 4.3.1 do not load in 4.4.0."""
+    folder = tools.jars_of("4.3.1", ["connect-runtime", "connect-file"], "-connect")
+    return tools.java(main, *arguments, heap="384M", folder=folder)
+
+
 def test_connect_carries_lines_from_a_file_into_another(
     cluster: LiveCluster, tmp_path: Path
 ) -> None:
@@ -112,7 +119,7 @@ def test_connect_carries_lines_from_a_file_into_another(
         # The second worker goes on where the first one committed.
         with source.open("a") as file:
             file.writelines(f"line {number}\n" for number in range(500))
-        with running(tools.java(main, worker, reads, writes, heap="384M")) as process:
+        with running(connect(main, worker, reads, writes)) as process:
             wait(
                 lambda: sink.exists() and sink.read_text() == source.read_text(),
                 process,
@@ -163,7 +170,7 @@ def test_connect_workers_are_a_group_and_share_their_tasks(
             listeners=f"http://127.0.0.1:{port}",
         )
         main = "org.apache.kafka.connect.cli.ConnectDistributed"
-        commands.append(tools.java(main, worker, heap="384M"))
+        commands.append(connect(main, worker))
 
     def write(*numbers: int) -> None:
         with source.open("a") as file:

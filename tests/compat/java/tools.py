@@ -74,6 +74,13 @@ def jars_folder(suffix: str = f"{RELEASE}-tools") -> Path:
     return Path(f"{Path(prefix)}-{suffix}")
 
 
+def jars_of(release: str, artifacts: Sequence[str], suffix: str = "") -> Path:
+    """The folder with these jars of Apache Kafka, what they need, and those for logging."""
+    names = [each for each in coordinates() if each.startswith("org.apache.logging.")]
+    names += [f"org.apache.kafka:{artifact}:{release}" for artifact in artifacts]
+    return fetched(names, jars_folder(release + suffix))
+
+
 def fetched(names: Sequence[str], folder: Path) -> Path:
     """Has Maven copy the jars with these coordinates into `folder`, unless they are there."""
     if shutil.which("java") is None:
@@ -91,10 +98,17 @@ def fetched(names: Sequence[str], folder: Path) -> Path:
     return folder
 
 
-def java(main: str, *arguments: str, heap: str = "256M", classes: Path | None = None) -> list[str]:
+def java(
+    main: str,
+    *arguments: str,
+    heap: str = "256M",
+    classes: Path | None = None,
+    folder: Path | None = None,
+) -> list[str]:
     """The command that runs a class of the jars, or of `classes`. A tool is named as in
-    `org.apache.kafka.tools`, any other class in full."""
-    folder = jars()
+    `org.apache.kafka.tools`, any other class in full. `folder` has other jars than those of
+    `jars.txt`."""
+    folder = folder or jars()
     log4j = folder / "kcluster-log4j2.xml"
     if not log4j.exists():
         log4j.write_text(LOG4J)

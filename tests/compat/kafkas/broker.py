@@ -49,11 +49,8 @@ def numbers(release: str) -> tuple[int, ...]:
 
 def jars(release: str) -> Path:
     """The folder with the jars of a release. It is beside that of `tests/compat/java`."""
-    names = [each for each in tools.coordinates() if each.startswith("org.apache.logging.")]
-    names.append(f"org.apache.kafka:kafka_2.13:{release}")
-    if numbers(release) >= (4, 2):
-        names.append(f"org.apache.kafka:kafka-streams:{release}")
-    return tools.fetched(names, tools.jars_folder(release))
+    streams = ["kafka-streams"] if numbers(release) >= (4, 2) else []
+    return tools.jars_of(release, ["kafka_2.13", *streams])
 
 
 @dataclass
