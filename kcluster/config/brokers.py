@@ -140,6 +140,8 @@ BROKER_SETTINGS: Final = table(
     Definition("sasl.oauthbearer.expected.audience", _LIST, "",
          doc="Signed tokens must be for one of these audiences. If there is none, they must name "
          "no audience."),
+    Definition("sasl.oauthbearer.allow.unverified.audience", _B, "false",
+         doc="Whether signed tokens may name any audience if none is expected."),
     Definition("sasl.oauthbearer.sub.claim.name", _S, "sub",
          doc="The claim of a token that names the user."),
     Definition("sasl.oauthbearer.scope.claim.name", _S, "scope",

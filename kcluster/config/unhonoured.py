@@ -121,8 +121,7 @@ _WITHOUT_EFFECT: Final = {
     "kcluster has no plugin that stores descriptions of topologies (KIP-1331).": """
         group.streams.topology.description.plugin.class class null
     """,
-    "kcluster needs no expected issuer or audience, and checks tokens as Kafka 4.3 does.": """
-        sasl.oauthbearer.allow.unverified.audience boolean false
+    "Without an expected issuer, kcluster always accepts any, as Kafka does before 4.4.": """
         sasl.oauthbearer.allow.unverified.issuer boolean false
     """,
     "kcluster has no tiered storage.": """

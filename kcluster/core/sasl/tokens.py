@@ -32,7 +32,9 @@ class TokenRules(msgspec.Struct, frozen=True):
     issuer: str = ""
     """Empty for any."""
     audience: Sequence[str] = ()
-    """A token must be for one of these. If there is none, a token must name no audience."""
+    """A token must be for one of these. If there is none, `ignores_audience` counts."""
+    ignores_audience: bool = False
+    """Whether a token may name any audience if `audience` is empty. Otherwise it must name none."""
     user_claim: str = "sub"
     scope_claim: str = "scope"
     skew_ms: int = 30_000
@@ -94,7 +96,8 @@ def _read_signed(claims: dict[str, Any], rules: TokenRules, now_ms: int) -> tupl
     ends_ms = _check_times(claims, rules.skew_ms, now_ms)
     if rules.issuer and claims.get("iss") != rules.issuer:
         raise InvalidToken("it has another issuer (iss)")
-    _check_audience(claims.get("aud"), rules.audience)
+    if rules.audience or not rules.ignores_audience:
+        _check_audience(claims.get("aud"), rules.audience)
     _check_scopes(claims.get(rules.scope_claim), rules.scope_claim)
     user = claims.get(rules.user_claim)
     if not isinstance(user, str) or not user.strip(BLANKS):

@@ -24,10 +24,13 @@ class Tokens {
         System.setProperty("org.apache.kafka.sasl.oauthbearer.allowed.urls", arguments[0]);
         Map<String, Object> expecting = Map.of(
             "sasl.oauthbearer.scope.claim.name", "scope",
+            "sasl.oauthbearer.allow.unverified.audience", true,  // no effect beside an audience
             "sasl.oauthbearer.expected.issuer", "me",
             "sasl.oauthbearer.expected.audience", List.of("kafka", "b"));
         Map<String, Object> any = Map.of(
             "sasl.oauthbearer.scope.claim.name", "scp",
+            "sasl.oauthbearer.allow.unverified.audience", true,
+            "sasl.oauthbearer.allow.unverified.issuer", true,
             "sasl.oauthbearer.expected.audience", List.of());  // Kafka's default
         Map<String, BrokerJwtValidator> signed = Map.of(
             "expecting", validator(arguments[0], expecting),

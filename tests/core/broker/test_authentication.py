@@ -410,6 +410,16 @@ def test_a_token_may_be_made_after_the_handshake() -> None:
     assert user_of(stage[1]) == "alice"
 
 
+@pytest.mark.parametrize(("is_allowed", "user"), [("false", ANONYMOUS), ("true", "alice")])
+def test_a_token_for_an_unexpected_audience_needs_a_setting(is_allowed: str, user: str) -> None:
+    stage = stage_of("OAUTHBEARER", sasl_oauthbearer_allow_unverified_audience=is_allowed)
+    begin(stage[1], "OAUTHBEARER")
+    now_s = stage[1].clock()[1] / 1000
+    token = token_maker.signed({"sub": "alice", "iat": now_s, "exp": now_s + 9, "aud": "other"})
+    send(stage[1], f"n,,\x01auth=Bearer {token}\x01\x01".encode())
+    assert user_of(stage[1]) == user
+
+
 def test_the_limit_of_the_size_also_holds_when_a_client_authenticates_again() -> None:
     stage = stage_of(connections_max_reauth_ms="5000", sasl_server_max_receive_size="300")
     authenticate(stage[1])

@@ -19,8 +19,14 @@ KEYS: Final = maker.key_file(
     *(maker.curve_key(algorithm, kid=algorithm) for algorithm in maker.CURVES),
 )
 RULES: Final = {
-    "expecting": TokenRules(read_keys(KEYS), issuer="me", audience=["kafka", "b"], skew_ms=300_000),
-    "any": TokenRules(read_keys(KEYS), scope_claim="scp", skew_ms=300_000),
+    "expecting": TokenRules(
+        read_keys(KEYS),
+        issuer="me",
+        audience=["kafka", "b"],
+        ignores_audience=True,
+        skew_ms=300_000,
+    ),
+    "any": TokenRules(read_keys(KEYS), ignores_audience=True, scope_claim="scp", skew_ms=300_000),
     "unsigned": TokenRules(accepts_unsigned=True, issuer="me", audience=["kafka"]),
 }
 """The validators of Tokens.java, by their names there."""
@@ -58,11 +64,9 @@ def cases(now: int) -> dict[str, Case]:
         ],
         ("any", "alice"): [
             {"aud": ABSENT}, {"aud": None, "iss": ABSENT}, {"aud": ABSENT, "scope": ""},
+            {}, {"aud": "kafka"}, {"aud": ""}, {"aud": []}, {"aud": 1},
         ],
-        ("any", REFUSED): [
-            {}, {"aud": "kafka"}, {"aud": ""}, {"aud": []}, {"aud": ABSENT, "iss": 1},
-            {"aud": ABSENT, "scp": ""},
-        ],
+        ("any", REFUSED): [{"aud": ABSENT, "iss": 1}, {"aud": ABSENT, "scp": ""}],
         ("unsigned", "alice"): [
             {}, {"iat": ABSENT}, {"iat": -5}, {"iss": "you"}, {"aud": "a"}, {"aud": ABSENT},
             {"nbf": now + 590}, {"nbf": "x"}, {"scope": ""}, {"scope": ["a", "a", 1]},
