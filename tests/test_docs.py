@@ -124,7 +124,7 @@ def test_blocks_that_are_run_name_no_other_host(page: Path) -> None:
     ] == []
 
 
-RULE = re.compile(r"\b(?:C[1-5]|(?:INV|REP|TXN|SHR)-\d+)\b")
+RULE = re.compile(r"\b(?:C[1-5]|(?:INV|REP|TXN|SHR|STR)-\d+)\b")
 
 
 def test_every_rule_that_is_cited_is_listed_and_every_listed_one_is_cited() -> None:

@@ -6,6 +6,7 @@ What the processes do, compared after every event of a simulation
                     the invariants about one subject each
     share_states, share_deliveries
                     the rules of share groups: what is committed, and what leaders deliver
+    streams_groups  the rules of streams groups, in their committed records
     partition       what is known about one partition
     seen            the data that these checks get about logs and replicas
 

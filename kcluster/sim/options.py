@@ -101,6 +101,7 @@ class Options:
     transactions: int
     """The number of transactional ids."""
     share_groups: int
+    streams_groups: int
     session_consumers: int
     """The number of consumers that use fetch sessions."""
     keys: int
@@ -140,6 +141,7 @@ class Options:
             f"{self.consumer_groups} groups of consumers" if self.consumer_groups else "",
             f"{self.transactions} transactional ids" if self.transactions else "",
             f"{self.share_groups} share groups" if self.share_groups else "",
+            f"{self.streams_groups} streams groups" if self.streams_groups else "",
             f"{self.session_consumers} consumers with sessions" if self.session_consumers else "",
             f"{self.keys} keys" if self.keys else "",
             f"changes: {', '.join(self.changes)}" if self.changes else "",
@@ -223,6 +225,7 @@ def draw(seed: int) -> Options:
         consumer_groups=SimCluster.stream(seed, "consumer groups").choice([0, 0, 0, 1]),
         transactions=SimCluster.stream(seed, "transactions").choice([0, 0, 0, 0, 1, 1, 2]),
         share_groups=_share_groups(SimCluster.stream(seed, "share groups")),
+        streams_groups=SimCluster.stream(seed, "streams groups").choice([0, 0, 0, 0, 0, 1]),
         session_consumers=session_consumers,
         keys=keys if is_compacted or "config" in changes else 0,
         is_compacted=is_compacted,

@@ -35,11 +35,13 @@ class Header(msgspec.Struct, frozen=True):
     mutant: str
     schema: int = SCHEMA
     share_groups: int | None = None
+    streams_groups: int | None = None
 
 
 def header(trial: Trial) -> Header:
     """The header for a run with the options of `trial`. Its seed does not matter."""
-    return Header(code_digest(), trial.fault_ms, trial.mutant, share_groups=trial.share_groups)
+    groups = trial.share_groups, trial.streams_groups
+    return Header(code_digest(), trial.fault_ms, trial.mutant, SCHEMA, *groups)
 
 
 SIMULATED: Final = (

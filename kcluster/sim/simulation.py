@@ -42,6 +42,7 @@ from kcluster.sim.clients.group_members import GroupLoad, GroupPlan
 from kcluster.sim.clients.raw import Producer, SimClient
 from kcluster.sim.clients.session_consumer import read_in_sessions
 from kcluster.sim.clients.share_groups import ShareLoad
+from kcluster.sim.clients.streams_groups import STREAMS_SETTINGS, StreamsLoad
 from kcluster.sim.clients.transactions import MANY_SEGMENTS, PARTITIONS, PAYMENTS, TransactionLoad
 from kcluster.sim.clients.writer import Writer
 from kcluster.sim.cluster import CoreArguments, SimCluster
@@ -104,6 +105,7 @@ class Simulation:
         consumer_groups: int | None = None,
         transactions: int | None = None,
         share_groups: int | None = None,
+        streams_groups: int | None = None,
         session_consumers: int | None = None,
         skipped: Container[int] = frozenset(),
         has_silent_kills: bool = True,
@@ -129,6 +131,8 @@ class Simulation:
             options.share_groups if share_groups is None else share_groups,
             SimCluster.stream(seed, "share group plans"),
         )
+        if streams_groups is None:
+            streams_groups = options.streams_groups
         min_isr = options.settings["min.insync.replicas"]
         self.cluster = cluster = SimCluster(
             seed,
@@ -136,6 +140,7 @@ class Simulation:
             make_controller=self._make_controller,
             brokers=options.brokers,
             settings=self.shares.settings(min_isr)
+            | (STREAMS_SETTINGS if streams_groups else {})
             | options.settings
             | self.transactions.settings(min_isr),
         )
@@ -189,6 +194,10 @@ class Simulation:
             for number in range(consumer_groups or 0)
         ]
         self.groups = GroupLoad(cluster, self.topics)
+        self.streams = [
+            StreamsLoad(self.watch, f"streams-{number}", self.rare.reached)
+            for number in range(streams_groups)
+        ]
         self._groups_come_first = chance.random() < 0.8
         """Whether __consumer_offsets is created before the faults begin."""
 
@@ -237,6 +246,10 @@ class Simulation:
             begin_consumer_group(self.groups, consumer_plan, self._member)
         if self.shares.plans:
             self._begin_shares()
+        for load in self.streams:
+            client = self._producing_client(f"{load.groups[0]}/admin")
+            client.run_task(load.run(client, dict(self.topics), self._member))
+            client.run_task(load.observe(client))
         if self.groups.groups:
             observer = self._client("observer")
             self.producers.append(observer)  # The observer stops with the producers.
@@ -260,7 +273,8 @@ class Simulation:
         while self.verdict.read_damaged():
             self._converge()
         auditor = self._client("auditor")
-        auditor.run_task(self.groups.audit(auditor))
+        for audited in (self.groups, *self.streams):
+            auditor.run_task(audited.audit(auditor))
         cluster.run_until(lambda: auditor.running == 0, START_BOUND_MS, "the groups are audited")
         # The network may have delivered an old request meanwhile, whose records are on their way.
         self._converge()
@@ -438,6 +452,9 @@ class Simulation:
                 return missing
         for tp in self.transactions.partitions:
             if missing := self.verdict.missing(tp, self.consumers):
+                return missing
+        for load in self.streams:
+            if missing := load.unassigned():
                 return missing
         if open := self.watch.ledger.transactions.open():
             return open

@@ -51,7 +51,8 @@ class Trial(msgspec.Struct, frozen=True, omit_defaults=True):
     mutant: str = ""
     """A name of `ALL_MUTANTS`."""
     share_groups: int | None = None
-    """None: the mutant or the seed decides."""
+    """None: the mutant or the seed decides, as with `streams_groups`."""
+    streams_groups: int | None = None
 
     def command(self, *extra: str, seeds: range | None = None) -> str:
         """The shell command that runs this trial, or the same options with other `seeds`."""
@@ -68,6 +69,8 @@ class Trial(msgspec.Struct, frozen=True, omit_defaults=True):
             words += ["--mutant", self.mutant]
         if self.share_groups is not None:
             words += ["--share-groups", str(self.share_groups)]
+        if self.streams_groups is not None:
+            words += ["--streams-groups", str(self.streams_groups)]
         return shlex.join([*words, *extra])
 
 
@@ -121,9 +124,11 @@ def run(trial: Trial, tell: Callable[[list[str]], None] = lambda journal: None) 
     UsageError when the trial has invalid values."""
     mutant = find_mutant(trial.mutant) if trial.mutant else None
     skipped = Numbers.parse(trial.without)
-    share_groups = trial.share_groups
+    share_groups, streams_groups = trial.share_groups, trial.streams_groups
     if share_groups is None and mutant is not None:
         share_groups = mutant.share_groups
+    if streams_groups is None and mutant is not None:
+        streams_groups = mutant.streams_groups
     simulation = result = failure = None
     try:
         with mutant.applied() if mutant is not None else contextlib.nullcontext():
@@ -134,6 +139,7 @@ def run(trial: Trial, tell: Callable[[list[str]], None] = lambda journal: None) 
                 consumer_groups=mutant.consumer_groups if mutant is not None else None,
                 transactions=mutant.transactions if mutant is not None else None,
                 share_groups=share_groups,
+                streams_groups=streams_groups,
                 session_consumers=mutant.session_consumers if mutant is not None else None,
                 skipped=skipped,
                 has_silent_kills=mutant is None,

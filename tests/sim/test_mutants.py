@@ -25,6 +25,7 @@ from kcluster.sim.mutants.catalog import (
     INEXPRESSIBLE,
     MUTANTS,
     SHARE_MUTANTS,
+    STREAMS_MUTANTS,
     TRANSACTION_MUTANTS,
     Catch,
     Hunt,
@@ -90,8 +91,13 @@ def test_every_rule_of_share_groups_has_a_mutant():
     assert {f"SHR-{number}" for number in range(1, 14)} <= broken
 
 
+def test_every_rule_of_streams_groups_has_a_mutant():
+    broken = {mutant.breaks for mutant in STREAMS_MUTANTS.values()}
+    assert broken == {f"STR-{number}" for number in range(1, 7)}
+
+
 def test_names_are_unique_and_have_no_spaces_or_capitals():
-    parts = MUTANTS, GROUP_MUTANTS, TRANSACTION_MUTANTS, SHARE_MUTANTS
+    parts = MUTANTS, GROUP_MUTANTS, TRANSACTION_MUTANTS, SHARE_MUTANTS, STREAMS_MUTANTS
     assert len(ALL_MUTANTS) == sum(map(len, parts))
     assert all(name == name.lower() and " " not in name for name in ALL_MUTANTS)
 

@@ -91,6 +91,12 @@ def sim(
         min=0,
         max=10,
     ),
+    streams_groups: int | None = option(
+        "--streams-groups N",
+        "Number of streams groups; by default the seed decides.",
+        min=0,
+        max=10,
+    ),
     timeout: str = option("--timeout TIME", "Maximum real time for a seed.", "5m"),
     output_format: OutputFormat = Format.TABLE,
 ) -> int:
@@ -135,6 +141,7 @@ def sim(
         str(Numbers.parse(without)),
         find_mutant(mutant).name if mutant else "",
         share_groups,
+        streams_groups,
     )
     if seeds is not None:
         start = 1 if first is None else first
@@ -220,6 +227,7 @@ def _as_json(trial: Trial, outcome: TrialOutcome) -> dict[str, Any]:
         "without": trial.without,
         "mutant": trial.mutant,
         "share_groups": trial.share_groups,
+        "streams_groups": trial.streams_groups,
         "replay": trial.command(),
     }
 

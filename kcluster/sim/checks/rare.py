@@ -77,6 +77,7 @@ RARE_STATES: Final = {
     "share offsets reset": "an administrator reset a start offset of a share group",
     "share offsets deleted": "an administrator deleted a share group, or its offsets",
     "share state of a deleted topic": "the share coordinator deleted such a state",
+    "migration to a streams group": "streams members followed the members of a classic group",
     "stray set aside": "a broker set aside a partition that the metadata does not have",
     "client throttled": "a client was over its quota",
     "sent to a follower": "a leader sent a consumer to a replica in its rack",

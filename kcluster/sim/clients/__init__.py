@@ -11,4 +11,5 @@ group_members           members of a classic consumer group
 consumer_groups, consumer_group_members, consumer_group_plan
                         a group of the consumer protocol, its members, and its random properties
 share_groups            share groups and their administrator; `share_members` has the members
+streams_groups          an application of Kafka Streams; `streams_members` has its members
 """

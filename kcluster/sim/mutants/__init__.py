@@ -4,6 +4,6 @@
 
     mutant      replaces functions of kcluster while a mutant is applied: begin here
     catalog     all mutants, and the command
-    controller, log, replication, group, share, transaction
+    controller, log, replication, group, share, streams, transaction
                 the mutants of one subject each
 """

@@ -35,12 +35,13 @@ from kcluster.sim.mutants.log import LOG_MUTANTS
 from kcluster.sim.mutants.mutant import Load, Mutant
 from kcluster.sim.mutants.replication import REPLICATION_MUTANTS
 from kcluster.sim.mutants.share import SHARE_MUTANTS
+from kcluster.sim.mutants.streams import STREAMS_MUTANTS
 from kcluster.sim.mutants.transaction import TRANSACTION_MUTANTS
 from kcluster.sim.simulation import Simulation
 from kcluster.sim.starter import end_with_starter
 
 MUTANTS = REPLICATION_MUTANTS | CONTROLLER_MUTANTS | LOG_MUTANTS
-ALL_MUTANTS = MUTANTS | GROUP_MUTANTS | TRANSACTION_MUTANTS | SHARE_MUTANTS
+ALL_MUTANTS = MUTANTS | GROUP_MUTANTS | TRANSACTION_MUTANTS | SHARE_MUTANTS | STREAMS_MUTANTS
 
 STARTS = (1, 1001, 2001)
 SEEDS_MAX = 1000
@@ -86,6 +87,11 @@ BUGS: dict[str, tuple[str, ...]] = {
     "SHR-10": ("KAFKA-19567",),
     "SHR-11": ("KAFKA-17351",),
     "SHR-12": ("KAFKA-19695",),
+    "STR-1": ("KAFKA-19233",),
+    "STR-2": ("KAFKA-19779",),
+    "STR-3": ("KAFKA-20254",),
+    "STR-4": ("KAFKA-20442",),
+    "STR-5": ("KAFKA-20899",),
 }
 """The bugs that broke each invariant or rule in Kafka or another system."""
 
@@ -136,10 +142,11 @@ def is_quiet(seed: int, load: Load) -> bool:
 
 
 def _failure(seed: int, load: Load) -> Catch | None:
-    groups, consumer_groups, transactions, share_groups, session_consumers = load
+    groups, consumer_groups, transactions, share_groups, session_consumers, streams_groups = load
     simulation = Simulation(
         seed, groups=groups, consumer_groups=consumer_groups, transactions=transactions,
-        share_groups=share_groups, session_consumers=session_consumers, has_silent_kills=False,
+        share_groups=share_groups, session_consumers=session_consumers,
+        streams_groups=streams_groups, has_silent_kills=False,
     )  # fmt: skip
     try:
         result = simulation.run()

@@ -11,9 +11,9 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Any
 
-Load = tuple[int | None, int, int, int, int]
-"""The numbers of classic groups, consumer protocol groups, transactional ids, share groups, and
-consumers with fetch sessions."""
+Load = tuple[int | None, int, int, int, int, int]
+"""The numbers of classic groups, consumer protocol groups, transactional ids, share groups,
+consumers with fetch sessions, and streams groups."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,10 +55,11 @@ class Mutant:
     """How many transactional ids the simulation has."""
     share_groups: int = 0
     session_consumers: int = 0
+    streams_groups: int = 0
 
     @property
     def load(self) -> Load:
-        others = self.transactions, self.share_groups, self.session_consumers
+        others = self.transactions, self.share_groups, self.session_consumers, self.streams_groups
         return self.groups, self.consumer_groups, *others
 
     @contextmanager

@@ -1,0 +1,148 @@
+"""Checks the states of a streams group (KIP-1071), as they follow from its committed records.
+
+The records are read here without the code of the group coordinator, so that what a coordinator has
+loaded can be compared with them. Members check STR-1 and STR-2 in the responses that they get.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from typing import Any, Final, NamedTuple
+
+from kcluster.check.seen import RecordSeen, require
+from kcluster.wire.messages.streams_group_describe import DescribedGroup
+from kcluster.wire.messages.streams_group_heartbeat import TaskIds
+from kcluster.wire.records import streams_group_records as r
+from kcluster.wire.records.group_records import decode_key, decode_value
+
+RULES: Final = {
+    "STR-1": "a member can join again with epoch 0",
+    "STR-2": "a member may commit for a task that it has had since the epoch it names",
+    "STR-3": "a group that is read from the log equals the one that was written",
+    "STR-4": "the assignment of an empty group has the epoch of the group",
+    "STR-5": "a standby task stays where its state is, if there is room",
+    "STR-6": "an active task has one owner, and no process has a task twice",
+}
+
+Task = tuple[str, int]
+"""The id of a subtopology, and a partition."""
+
+
+def tasks_of(*lists: Iterable[TaskIds]) -> frozenset[Task]:
+    return frozenset(
+        (its.subtopology_id, n) for ids in lists for its in ids for n in its.partitions
+    )
+
+
+class Roles(NamedTuple):
+    active: frozenset[Task] = frozenset()
+    standby: frozenset[Task] = frozenset()
+
+    @staticmethod
+    def of(value: Any) -> Roles:
+        """The tasks in a record or a response."""
+        return Roles(tasks_of(value.active_tasks), tasks_of(value.standby_tasks))
+
+    @property
+    def both(self) -> frozenset[Task]:
+        return self.active | self.standby
+
+
+class MemberState(NamedTuple):
+    process: str
+    epoch: int
+    assigned: Roles
+    target: Roles
+
+
+class GroupState(NamedTuple):
+    epoch: int
+    assignment_epoch: int
+    members: dict[str, MemberState]
+
+
+class StreamsGroupTruth:
+    """The committed states of one group."""
+
+    def __init__(self, group: str) -> None:
+        self.group = group
+        self.states: list[GroupState | None] = [None]
+        """Each state so far. It is None while no streams group has this id."""
+        self._values: dict[tuple[type[r.Key], str], Any] = {}
+        """The last value of each record, by the class of its key and its member."""
+
+    def require(self, claim: bool, rule: str, *details: object) -> None:
+        require(claim, rule, RULES[rule], lambda: " ".join(map(str, (self.group, *details))))
+
+    def committed(self, records: Iterable[RecordSeen]) -> None:
+        """Apply a batch of `__consumer_offsets`, and check the state after it."""
+        values, is_changed = self._values, False
+        for record in records:
+            key: Any = decode_key(record.key or b"")
+            if isinstance(key, r.Key) and key.group_id == self.group:
+                value = None if record.value is None else decode_value(key, record.value)
+                values[type(key), getattr(key, "member_id", "")] = value
+                is_changed = True
+        if not is_changed:
+            return
+        metadata = values.get((r.StreamsGroupMetadataKey, ""))
+        if metadata is None:
+            self.states.append(None)
+            return
+        members, held = {}, {}
+        for (kind, id), member in values.items():
+            if kind is r.StreamsGroupMemberMetadataKey and member is not None:
+                current = values[r.StreamsGroupCurrentMemberAssignmentKey, id]
+                target = values.get((r.StreamsGroupTargetAssignmentMemberKey, id))
+                roles = Roles.of(current), Roles.of(target) if target else Roles()
+                members[id] = MemberState(member.process_id, current.member_epoch, *roles)
+                held[id] = Roles(
+                    tasks_of(current.active_tasks, current.active_tasks_pending_revocation),
+                    tasks_of(current.standby_tasks, current.standby_tasks_pending_revocation),
+                )
+        targets = values.get((r.StreamsGroupTargetAssignmentMetadataKey, ""))
+        state = GroupState(metadata.epoch, targets.assignment_epoch if targets else 0, members)
+        before = self.states[-1]
+        self.states.append(state)
+        self.require(bool(members) or state.epoch == state.assignment_epoch, "STR-4", state)
+        self._check_owners(state, held)
+        if before is not None and before.assignment_epoch != state.assignment_epoch:
+            self._check_standbys(before, state)
+
+    def _check_owners(self, state: GroupState, held: dict[str, Roles]) -> None:
+        owners: Counter[tuple[str, Task]] = Counter()
+        for id, roles in held.items():
+            owners.update(("active", task) for task in roles.active)
+            # An active task that its member revokes may be that member's standby task already.
+            owners.update((state.members[id].process, task) for task in roles.both)
+        twice = sorted(place for place, count in owners.items() if count > 1)
+        self.require(not twice, "STR-6", twice, "in", state)
+
+    def _check_standbys(self, before: GroupState, state: GroupState) -> None:
+        """A member has room if its active tasks, and the standby tasks whose state it has, are
+        fewer than an even share of all tasks."""
+        members = state.members
+        had = dict.fromkeys(members, Roles().both)
+        had |= {id: its.target.both for id, its in before.members.items()}
+        places = {(its.process, task) for its in members.values() for task in its.target.both}
+        new = {task for id, its in members.items() for task in its.target.standby - had[id]}
+        for id, its in members.items():
+            kept = its.target.active | its.target.standby & had[id]
+            moved = sorted(task for task in had[id] & new if (its.process, task) not in places)
+            has_room = len(kept) < len(places) // len(members)
+            self.require(not (has_room and moved), "STR-5", id, "has lost", moved, "in", state)
+
+    def described(self, group: DescribedGroup, first: int) -> None:
+        """Check a response to StreamsGroupDescribe: the group, or GROUP_ID_NOT_FOUND. `first` is
+        the index in `states` of the one that was the newest when the request was sent."""
+        members = {
+            each.member_id: MemberState(
+                each.process_id, each.member_epoch, Roles.of(each.assignment),
+                Roles.of(each.target_assignment),
+            )
+            for each in group.members
+        }  # fmt: skip
+        state = GroupState(group.group_epoch, group.assignment_epoch, members)
+        shown = None if group.error_code else state
+        self.require(shown in self.states[first:], "STR-3", shown, "in place of", self.states[-1])

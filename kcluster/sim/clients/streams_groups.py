@@ -1,0 +1,147 @@
+"""A simulated application of Kafka Streams: its topology, its processes and their outages.
+
+The application reads a topic of its own, repartitions it, and keeps state. In some seeds it begins
+as a classic group, and migrates when all its members have stopped. The checks of consumer groups
+compare its commits with the offsets that the group returns.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Generator
+from typing import Any, Final
+
+from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
+from kcluster.check.streams_groups import StreamsGroupTruth
+from kcluster.client_core.assignors import RANGE
+from kcluster.core.coordinators.placement import partition_of
+from kcluster.core.metadata.image import GROUP_RESOURCE
+from kcluster.core.metadata.records import GroupPlacement
+from kcluster.core.turn import Event
+from kcluster.errors import ErrorCode
+from kcluster.sim.changes import REPLICAS
+from kcluster.sim.checks.watch import Watch
+from kcluster.sim.clients.admin import alter_config, create_topic
+from kcluster.sim.clients.group_members import GroupLoad, GroupMember, GroupPlan, find_coordinator
+from kcluster.sim.clients.raw import Call, SimClient, Sleep, Step, Task
+from kcluster.sim.clients.streams_members import HEARTBEAT_MS, OUTAGES, StreamsMember
+from kcluster.sim.process import Process
+from kcluster.wire.messages import streams_group_heartbeat as h
+from kcluster.wire.messages.streams_group_describe import StreamsGroupDescribeRequest
+
+STREAMS_SETTINGS: Final = {
+    "group.streams.min.session.timeout.ms": "1000",
+    "group.streams.session.timeout.ms": "2000",
+    "group.streams.min.heartbeat.interval.ms": "100",
+    "group.streams.heartbeat.interval.ms": str(HEARTBEAT_MS),
+}
+"""Very short sessions, so that some expire during a simulation."""
+
+
+class StreamsLoad(GroupLoad):
+    """One streams group. Its `members` are the classic ones from before the migration."""
+
+    def __init__(self, watch: Watch, group: str, reached: Counter[str]) -> None:
+        """`reached` counts the rare states of `rare`."""
+        self._choice = choice = watch.cluster.random(f"streams group {group}")
+        self._inputs = {"0": f"{group}-input", "1": f"{group}-repartition"}
+        self._partitions = choice.choice([2, 3, 4])
+        super().__init__(watch.cluster, dict.fromkeys(self._inputs.values(), self._partitions))
+        self.groups.append(group)
+        self._watch, self._reached = watch, reached
+        self._truth = StreamsGroupTruth(group)
+        self._standbys = choice.choice([0, 1, 2, 2])
+        self._restless = choice.choice([0.1, 0.3, 0.6])
+        """The chance of an outage, each time that there may be one."""
+        self._processes: list[list[StreamsMember]] = []
+        partitions = int(watch.cluster.settings["offsets.topic.num.partitions"])
+        index = partition_of(group, partitions, GroupPlacement.ABSOLUTE_HASH)
+        self._log = TopicPartition(OFFSETS_TOPIC, index)
+        self._batches_read = 0
+        watch.cluster.watchers.append(self._turned)
+
+    def _turned(self, process: Process, events: list[Event]) -> None:
+        if self._watch.state(self._log) is not None:
+            log = self._watch.ledger.partition(self._watch.topic_id(self._log), self._log)
+            for batch in log.committed[self._batches_read :]:
+                self._batches_read += 1
+                self._truth.committed(() if batch.is_transactional else batch.records)
+
+    def _traced(self, process: Process, trace: Any) -> None:
+        if self.members:
+            super()._traced(process, trace)
+
+    def run(
+        self, client: SimClient, topics: dict[str, int], make_client: Callable[[str], SimClient]
+    ) -> Task:
+        """Start the application, and cause outages until `client` is stopped. A classic group from
+        before the migration reads `topics`."""
+        choice, group = self._choice, self._truth.group
+        if choice.random() < 0.35:
+            self.topics |= topics
+            plan = GroupPlan(group, 1, RANGE, restless=0.0)
+            classic = make_client(f"{group}/classic")
+            self.add(group, GroupMember(classic, plan, sorted(topics), self.coordinators), 0)
+            yield Sleep(choice.randint(1_000, 4_000))
+            classic.is_stopped = True
+            while classic.running:
+                yield Sleep(100)
+            self._reached["migration to a streams group"] += 1
+        members = self._start(make_client)
+        # The members have to wait for their source topic, and then for the internal topics.
+        yield from create_topic(client, self._inputs["0"], self._partitions, REPLICAS)
+        name = "streams.num.standby.replicas"
+        yield from alter_config(client, group, name, str(self._standbys), GROUP_RESOURCE)
+        while not client.is_stopped:
+            if choice.random() < self._restless:
+                outage = choice.choice(OUTAGES), choice.choice([300, 1_000, 3_000])
+                for member in choice.choice([*self._processes, *self._processes, members]):
+                    member.outage = outage
+            yield Sleep(choice.randint(100, 1_500))
+        for member in members:
+            member.restless = 0.0
+
+    def _start(self, make_client: Callable[[str], SimClient]) -> list[StreamsMember]:
+        group, (source, repartition) = self._truth.group, self._inputs.values()
+        counting = h.Subtopology(
+            "1",
+            state_changelog_topics=[h.TopicInfo(f"{group}-changelog", 0, REPLICAS)],
+            repartition_source_topics=[h.TopicInfo(repartition, 0, REPLICAS)],
+        )
+        reading = h.Subtopology("0", [source], repartition_sink_topics=[repartition])
+        terms = h.Topology(0, [reading, counting]), self._inputs, self._truth, self.coordinators
+        for number in range(self._choice.choice([1, 2, 3, 4, 4])):
+            process = f"{group}/{number}"
+            threads = range(self._choice.choice([1, 1, 2]))
+            clients = [make_client(f"{process}/{thread}") for thread in threads]
+            self._processes.append([StreamsMember(each, process, *terms) for each in clients])
+        members = [member for threads in self._processes for member in threads]
+        for member in members:
+            member.restless = self._restless / 10
+            member.client.run_task(member.task())
+        return members
+
+    def unassigned(self) -> str:
+        """Why the members do not have exactly the tasks of the topology; empty when they do."""
+        owned = [member.owned for threads in self._processes for member in threads]
+        active = Counter(task for each in owned for task in each.active)
+        standby = Counter(task for each in owned for task in each.standby)
+        every = [(id, index) for id in self._inputs for index in range(self._partitions)]
+        copies = min(self._standbys, len(self._processes) - 1)
+        if active == Counter(every) and standby == Counter(every[self._partitions :] * copies):
+            return ""
+        return f"the members of {self._truth.group} have {owned}"
+
+    def _fetch_offsets(self, client: SimClient, group: str) -> Generator[Step, Any, bool]:
+        """Describe the group too, whenever its offsets are fetched."""
+        coordinator = yield from find_coordinator(client, group)
+        if coordinator is not None:
+            first = len(self._truth.states) - 1
+            response = yield Call(coordinator, StreamsGroupDescribeRequest([group]), 1)
+            if (
+                response is not None
+                and response.groups[0].error_code in (0, ErrorCode.GROUP_ID_NOT_FOUND)
+                and not self.coordinators.is_deposed(coordinator, group)
+            ):
+                self._truth.described(response.groups[0], first)
+        return (yield from super()._fetch_offsets(client, group))

@@ -1,0 +1,163 @@
+"""A simulated member of a streams group: one thread of an application of Kafka Streams.
+
+It sends heartbeats as Java's StreamsGroupHeartbeatRequestManager does, and commits offsets for its
+active tasks. It reads no records, so each commit has an offset of its own. It takes new tasks at
+once, and gives tasks up a little later. By chance it loses a response, or joins again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Mapping
+from typing import Any, Final
+
+from kcluster.basics.model import TopicPartition
+from kcluster.check.ownership import GroupPartition
+from kcluster.check.streams_groups import Roles, StreamsGroupTruth
+from kcluster.check.streams_groups import Task as StreamsTask
+from kcluster.client_core.consumer_membership import JOINS, LEAVES
+from kcluster.errors import ErrorCode, error_name
+from kcluster.sim.clients.group_members import Coordinators, find_coordinator, record_commits
+from kcluster.sim.clients.raw import Call, SimClient, Sleep, Step, Task
+from kcluster.wire.codec.message import Message
+from kcluster.wire.messages import offset_commit as oc
+from kcluster.wire.messages import streams_group_heartbeat as h
+
+CLOSES, DIES, STANDS_STILL = OUTAGES = ("closes", "dies", "stands still")
+HEARTBEAT_MS: Final = 300
+_LOOK_AGAIN: Final = (
+    ErrorCode.NOT_COORDINATOR,
+    ErrorCode.COORDINATOR_NOT_AVAILABLE,
+    ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
+)
+_FENCED: Final = (ErrorCode.FENCED_MEMBER_EPOCH, ErrorCode.UNKNOWN_MEMBER_ID)
+
+
+class StreamsMember:
+    def __init__(
+        self,
+        client: SimClient,
+        process: str,
+        topology: h.Topology,
+        inputs: Mapping[str, str],
+        truth: StreamsGroupTruth,
+        coordinators: Coordinators,
+    ) -> None:
+        """`inputs` has the topic that each subtopology reads."""
+        self.client, self.process = client, process
+        self._topology, self._inputs = topology, inputs
+        self._truth, self._coordinators = truth, coordinators
+        self._history = client.history.groups
+        self.restless = 0.0
+        """The chance that the member loses a response, and that it joins again."""
+        self.outage: tuple[str, int] | None = None
+        """What happens next to the member's process, and for how many ms."""
+        self.owned = Roles()
+        self._assigned = Roles()
+        self._reported: Roles | None = None
+        """The tasks in the last heartbeat; None if that has failed."""
+        self._since: dict[StreamsTask, int] = {}
+        """The member epoch in which the member has got each active task."""
+        self._id, self._epoch = f"{client.name}/0", JOINS
+        self._coordinator: int | None = None
+
+    def task(self) -> Task:
+        client = self.client
+        while True:
+            if self.outage is not None:
+                (kind, for_ms), self.outage = self.outage, None
+                client.cluster.note(f"{self._id} {kind}")
+                if kind != STANDS_STILL:
+                    self._drop_out()
+                    if kind == CLOSES:
+                        leave = h.StreamsGroupHeartbeatRequest(self._truth.group, self._id, LEAVES)
+                        yield from self._ask(leave, 1)
+                    self._id = f"{client.name}/{client.cluster.now_ms}"
+                yield Sleep(for_ms)
+            elif client.random.random() < self.restless:
+                # Java keeps its member id when it is fenced, or has not polled in time.
+                self._drop_out()
+            if self.owned.active:
+                yield from self._commit(client.random.choice(sorted(self.owned.active)))
+            if client.random.random() < 0.6:
+                self._revoke()
+            yield from self._heartbeat()
+            yield Sleep(client.random.randint(HEARTBEAT_MS // 3, HEARTBEAT_MS))
+
+    def _place(self, task: StreamsTask) -> GroupPartition:
+        subtopology, partition = task
+        return self._truth.group, TopicPartition(self._inputs[subtopology], partition)
+
+    def _revoke(self) -> None:
+        for task in self.owned.active - self._assigned.active:
+            self._history.ownership.revoked(self._place(task), self._id)
+            del self._since[task]
+        self.owned = self._assigned
+
+    def _drop_out(self) -> None:
+        self._assigned, self._reported, self._epoch = Roles(), None, JOINS
+        self._revoke()
+
+    def _ask(self, request: Message, version: int) -> Generator[Step, Any, Any]:
+        """Send a request to the group coordinator. Returns None if there is no response, or one of
+        a coordinator that has been replaced, because the rules do not hold for that."""
+        if self._coordinator is None:
+            self._coordinator = yield from find_coordinator(self.client, self._truth.group)
+        if self._coordinator is None:
+            return None
+        response = yield Call(self._coordinator, request, version, 1_000)
+        if response is None or self._coordinators.is_deposed(self._coordinator, self._truth.group):
+            self._coordinator = response = None
+        return None if self.client.random.random() < self.restless else response
+
+    def _heartbeat(self) -> Task:
+        request = h.StreamsGroupHeartbeatRequest(self._truth.group, self._id, self._epoch)
+        if self._epoch == JOINS:
+            request.topology, request.process_id = self._topology, self.process
+            request.rebalance_timeout_ms, request.client_tags = 3_000, []
+        if self._reported != self.owned:
+            request.active_tasks, request.standby_tasks = map(_task_ids, self.owned)
+            request.warmup_tasks = []
+        asked, self._reported = self._history.moment(), None
+        response = yield from self._ask(request, 1)
+        if response is None:
+            return
+        code, responded = response.error_code, self._history.moment()
+        if code in _LOOK_AGAIN:
+            self._coordinator = None
+        elif code in _FENCED or code == ErrorCode.GROUP_ID_NOT_FOUND:
+            # The group is not found while it has classic members, and after it has expired.
+            is_refused = code in _FENCED and self._epoch == JOINS
+            self._truth.require(not is_refused, "STR-1", self._id, error_name(code))
+            self._drop_out()
+        elif code:
+            self.client.unexpected_errors.append(f"{self._id}: {response.error_message}")
+        else:
+            self._epoch, self._reported = response.member_epoch, self.owned
+            for task in self.owned.active:
+                self._history.ownership.claimed(self._place(task), self._id, asked, responded)
+            if response.active_tasks is not None:
+                self._assigned = new = Roles.of(response)
+                self.client.cluster.note(f"{self._id} epoch {self._epoch}: {[*map(sorted, new)]}")
+                for task in sorted(new.active - self.owned.active):
+                    self._history.ownership.given(self._place(task), self._id, asked, responded)
+                    self._since[task] = self._epoch
+                self.owned = Roles(self.owned.active | new.active, self.owned.standby | new.standby)
+
+    def _commit(self, task: StreamsTask) -> Task:
+        """Commit with any epoch since the task was assigned. The history has the first of them as
+        the generation, which rises when the task moves."""
+        place, since = self._place(task), self._since[task]
+        commit = self._history.committing(place, self._id, since, self._history.moment())
+        epoch, (group, tp) = self.client.random.choice([since, self._epoch]), place
+        part = oc.OffsetCommitRequestPartition(tp.partition, commit.offset)
+        topics = [oc.OffsetCommitRequestTopic(name=tp.topic, partitions=[part])]
+        request = oc.OffsetCommitRequest(group, epoch, self._id, topics=topics)
+        if (response := (yield from self._ask(request, 9))) is not None:
+            record_commits(self._history, response, {tp: commit})
+            is_stale = response.topics[0].partitions[0].error_code == ErrorCode.STALE_MEMBER_EPOCH
+            self._truth.require(not is_stale, "STR-2", self._id, task, "in epoch", epoch)
+
+
+def _task_ids(tasks: frozenset[StreamsTask]) -> list[h.TaskIds]:
+    ids = sorted({id for id, _ in tasks})
+    return [h.TaskIds(id, sorted(n for its, n in tasks if its == id)) for id in ids]

@@ -1,0 +1,78 @@
+"""Mutants of streams groups, which a simulation with such groups must catch."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+from kcluster.core.coordinators.groups import commits, records
+from kcluster.core.coordinators.groups.consumer import transitions
+from kcluster.core.coordinators.groups.group import Group
+from kcluster.core.coordinators.groups.streams import records as streams_records
+from kcluster.core.coordinators.groups.streams.assignor import Placement
+from kcluster.core.coordinators.groups.streams.group import StreamsGroup
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.sim.mutants.mutant import Mutant, always, by_name, patch
+from kcluster.wire.records.group_records import STREAMS_TYPES, decode_key
+
+_mutant = partial(Mutant, groups=0, streams_groups=2)
+
+
+def _compares_epoch_0(was: Any) -> Any:
+    def find_member(draft: Any, member_id: str, instance_id: Any, epoch: int, owned: Any) -> Any:
+        if epoch == 0 and member_id in draft.group.members:
+            raise ApiError(ErrorCode.FENCED_MEMBER_EPOCH)
+        return was(draft, member_id, instance_id, epoch, owned)
+
+    return find_member
+
+
+def _knows_no_task_of_the_commit(was: Any) -> Any:
+    return lambda *args: was(*args[:4], [("another topic", 0)], *args[5:])
+
+
+def _stays_classic(was: Any) -> Any:
+    def replay(shard: Any, encoded_key: bytes, *rest: Any) -> None:
+        key: Any = decode_key(encoded_key)
+        if not (key.KEY in STREAMS_TYPES and isinstance(shard.groups.get(key.group_id), Group)):
+            was(shard, encoded_key, *rest)
+
+    return replay
+
+
+def _lags_without_an_assignment(was: Any) -> Any:
+    """The time of an assignment is 0 when none was computed."""
+    return lambda group, epoch, at_ms: was(group, epoch if at_ms else max(epoch - 1, 1), at_ms)
+
+
+def _asks_the_first_holder(was: Any) -> Any:
+    return lambda self, task, holders: was(self, task, holders[:1])
+
+
+STREAMS_MUTANTS = by_name(
+    _mutant(
+        "compares-epoch-0", "a member that is still in its streams group cannot join again",
+        "STR-1", ("KAFKA-19233",), patch(transitions, "find_member", _compares_epoch_0),
+    ),
+    _mutant(
+        "only-the-current-epoch-commits", "a member cannot commit its task in an earlier epoch",
+        "STR-2", ("KAFKA-19779",), patch(commits, "_check_consumer", _knows_no_task_of_the_commit),
+    ),
+    _mutant(
+        "offsets-make-it-classic", "a streams group whose offsets are loaded first becomes classic",
+        "STR-3", ("KAFKA-20254",), patch(records, "replay", _stays_classic),
+    ),
+    _mutant(
+        "empty-group-is-assigning", "the assignment epoch lags when the last member has left",
+        "STR-4", ("KAFKA-20442",),
+        patch(streams_records, "target_epoch_entry", _lags_without_an_assignment),
+    ),
+    _mutant(
+        "asks-one-standby", "the assignor considers only one former standby of a task",
+        "STR-5", ("KAFKA-20899",), patch(Placement, "keep", _asks_the_first_holder),
+    ),
+    _mutant(
+        "gives-unreleased-tasks", "a task is assigned before its previous owner has released it",
+        "STR-6", (), patch(StreamsGroup, "is_free", always(True)),
+    ),
+)  # fmt: skip
