@@ -74,6 +74,18 @@ def test_a_group_is_joined_listed_described_and_deleted_in_each_version(version:
     assert errors_of(groups.ask(DESCRIBE, version)) == {ErrorCode.GROUP_ID_NOT_FOUND}
 
 
+def test_a_group_is_not_reported_as_missing_before_its_deletion_is_committed() -> None:
+    groups = with_changelog(Groups(2))
+    groups.ask(beat(), 1)
+    groups.ask(beat(epoch=-1), 1)
+    groups.say(DeleteGroupsRequest(groups_names=["g"]), 2)
+    groups.say(DESCRIBE, 1)
+    assert groups.stage[1].answers() == []
+    groups.settle()
+    errors = set().union(*map(errors_of, groups.stage[1].answers()))
+    assert errors == {ErrorCode.GROUP_ID_NOT_FOUND}
+
+
 def test_internal_topics_are_created_and_a_failure_is_reported_and_tried_again() -> None:
     groups = Groups()
     response, [forward] = beaten(groups)
