@@ -185,9 +185,15 @@ class Subtopology(msgspec.Struct, frozen=True):
     """A part of the topology of a streams group. It has one task for each partition number."""
 
     id: str
-    reads: list[str]
-    """Its source topics, and the repartition topics that it reads."""
+    sources: list[str]
+    repartitions: list[str]
+    """The repartition topics that it reads. They are internal topics, like the changelogs."""
     changelogs: list[str]
+
+    @property
+    def reads(self) -> list[str]:
+        """All topics whose records its tasks process."""
+        return self.sources + self.repartitions
 
 
 class GroupMember(msgspec.Struct, frozen=True):
@@ -258,7 +264,7 @@ class Group(msgspec.Struct, frozen=True):
     topology: list[Subtopology] = []
     """Only a streams group has one."""
     missing_topics: list[str] = []
-    """The topics of the topology that do not exist, while the state is NotReady."""
+    """In the state NotReady: the source topics that do not exist, or else the internal ones."""
 
     @property
     def is_active(self) -> bool:

@@ -22,7 +22,8 @@ def topology_of(group: st.DescribedGroup) -> list[r.Subtopology]:
     return [
         r.Subtopology(
             each.subtopology_id,
-            sorted([*each.source_topics, *(t.name for t in each.repartition_source_topics)]),
+            sorted(each.source_topics),
+            sorted(topic.name for topic in each.repartition_source_topics),
             sorted(topic.name for topic in each.state_changelog_topics),
         )
         for each in sorted(parts or (), key=_by_number)
@@ -82,7 +83,9 @@ def with_topics(groups: list[r.Group]) -> Operation[list[r.Group]]:
     existing = leaders_in(response)
 
     def completed(group: r.Group) -> r.Group:
-        lacking = unclear[group.group] & missing if group.state == r.NOT_READY else ()
+        lacking = unclear[group.group] & missing if group.state == r.NOT_READY else set()
+        # Kafka creates no internal topic while a source topic is missing (InternalTopicManager).
+        lacking = lacking & {name for each in group.topology for name in each.sources} or lacking
         members = [_within(each, existing) for each in group.members]
         return replace(group, members=members, missing_topics=sorted(lacking))
 

@@ -67,6 +67,10 @@ def test_the_commands_show_processes_tasks_and_the_topology(cluster: OtherKafka)
 def test_a_group_that_is_not_ready_names_the_topics_that_it_lacks(cluster: OtherKafka) -> None:
     cluster.streams.group_state = "NotReady"
     assert printed("describe", "app").endswith("topics of its topology are missing: by-key")
+    assert cluster.streams.topology and cluster.streams.topology.subtopologies
+    cluster.streams.topology.subtopologies[0].source_topics.append("clicks")
+    assert printed("describe", "app").endswith("topics of its topology are missing: clicks")
+    cluster.create("clicks", 1)
     cluster.create("by-key", 3)
     assert printed("describe", "app").endswith("have the wrong numbers of partitions")
 

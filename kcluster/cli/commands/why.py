@@ -237,6 +237,23 @@ def _why_group(group: str, cluster: str, since_ms: int, output_format: WhyFormat
     is_shared = history.returned or any(each.kind == "epoch" for each in history.entries)
     if is_shared and output_format is WhyFormat.TABLE and holder(directory) is not None:
         _explain_in_flight(cluster, group, None)
+    is_unfinished = history.entries and history.entries[-1].is_unfinished
+    if is_unfinished and output_format is WhyFormat.TABLE and holder(directory) is not None:
+        _explain_not_ready(cluster, group)
+
+
+def _explain_not_ready(cluster: str, group: str) -> None:
+    """Say which topics a streams group waits for at present, if it does."""
+    from kcluster.client.admin import Admin
+
+    try:
+        with Admin(cluster=cluster, timeout_ms=REQUEST_MS) as admin:
+            reason = admin.describe_group(group).why_not_ready
+    except KclusterError as error:
+        output.note(f"its present state is unknown: {error}")
+        return
+    if reason:
+        output.line(f"now the group is not ready: {reason}")
 
 
 def _refuse_group(name: str, cluster: str) -> None:

@@ -36,7 +36,7 @@ TYPES = {
     "topic": "topics that were created, enlarged or deleted",
     "reader": "clients that began to read",
     "access": "clients that could not authenticate, or were denied something by ACLs",
-    "group": "consumer groups and share groups",
+    "group": "consumer, share and streams groups",
     "member": "members that joined or left a group, and partitions that moved between them",
     "share": "records that a member of a share group did not accept, and why",
     "transaction": "transactions that were committed or aborted, and why",
