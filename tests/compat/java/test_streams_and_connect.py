@@ -66,12 +66,14 @@ def test_streams_counts_words_and_restores_its_counts_from_the_changelog(
     for run in ("first", "second"):
         # A state folder of its own: what was counted before comes back from the cluster alone.
         write(1000)
-        topics = [f"count-{lines}", lines, words]
-        arguments = [cluster.bootstrap, *topics, str(tmp_path / run)]
+        arguments = [
+            lines, words, f"bootstrap.servers={cluster.bootstrap}",
+            f"application.id=count-{lines}", f"state.dir={tmp_path / run}",
+        ]  # fmt: skip
         with running(tools.java("WordCount", *arguments, classes=classes)) as process:
             wait(lambda: counts.are(expected), process, f"all words counted, {run} run")
-            process.communicate(timeout=60)
-            assert process.returncode == 0
+            process.terminate()
+            assert process.wait(60) == 0
     counts.close()
 
 
