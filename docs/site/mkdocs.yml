@@ -72,6 +72,7 @@ nav:
       - guides/schemas.md
       - guides/transactions.md
       - guides/share-groups.md
+      - guides/streams.md
       - guides/copying.md
       - guides/masking.md
       - guides/troubleshooting.md
