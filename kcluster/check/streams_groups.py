@@ -136,13 +136,9 @@ class StreamsGroupTruth:
     def described(self, group: DescribedGroup, first: int) -> None:
         """Check a response to StreamsGroupDescribe: the group, or GROUP_ID_NOT_FOUND. `first` is
         the index in `states` of the one that was the newest when the request was sent."""
-        members = {
-            each.member_id: MemberState(
-                each.process_id, each.member_epoch, Roles.of(each.assignment),
-                Roles.of(each.target_assignment),
-            )
-            for each in group.members
-        }  # fmt: skip
-        state = GroupState(group.group_epoch, group.assignment_epoch, members)
+        state = GroupState(group.group_epoch, group.assignment_epoch, {})
+        for each in group.members:
+            roles = Roles.of(each.assignment), Roles.of(each.target_assignment)
+            state.members[each.member_id] = MemberState(each.process_id, each.member_epoch, *roles)
         shown = None if group.error_code else state
         self.require(shown in self.states[first:], "STR-3", shown, "in place of", self.states[-1])

@@ -15,7 +15,7 @@ from kcluster.check.ownership import GroupPartition
 from kcluster.check.streams_groups import Roles, StreamsGroupTruth
 from kcluster.check.streams_groups import Task as StreamsTask
 from kcluster.client_core.consumer_membership import JOINS, LEAVES
-from kcluster.errors import ErrorCode, error_name
+from kcluster.errors import RETRIABLE, ErrorCode, error_name
 from kcluster.sim.clients.group_members import Coordinators, find_coordinator, record_commits
 from kcluster.sim.clients.raw import Call, SimClient, Sleep, Step, Task
 from kcluster.wire.codec.message import Message
@@ -24,11 +24,6 @@ from kcluster.wire.messages import streams_group_heartbeat as h
 
 CLOSES, DIES, STANDS_STILL = OUTAGES = ("closes", "dies", "stands still")
 HEARTBEAT_MS: Final = 300
-_LOOK_AGAIN: Final = (
-    ErrorCode.NOT_COORDINATOR,
-    ErrorCode.COORDINATOR_NOT_AVAILABLE,
-    ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
-)
 _FENCED: Final = (ErrorCode.FENCED_MEMBER_EPOCH, ErrorCode.UNKNOWN_MEMBER_ID)
 
 
@@ -122,7 +117,7 @@ class StreamsMember:
         if response is None:
             return
         code, responded = response.error_code, self._history.moment()
-        if code in _LOOK_AGAIN:
+        if code in RETRIABLE:
             self._coordinator = None
         elif code in _FENCED or code == ErrorCode.GROUP_ID_NOT_FOUND:
             # The group is not found while it has classic members, and after it has expired.
