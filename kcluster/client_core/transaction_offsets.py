@@ -112,7 +112,7 @@ class TransactionOffsets:
             group_id=member.group,
             producer_id=producer.id,
             producer_epoch=producer.epoch,
-            generation_id_or_member_epoch=member.generation,
+            generation_id=member.generation,
             member_id=member.member_id,
             group_instance_id=member.instance_id,
             topics=list(topics.values()),

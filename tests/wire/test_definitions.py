@@ -43,6 +43,9 @@ OTHER_NAMES = {
 }
 """The structs of streams groups that several messages share, or whose name two structs have."""
 
+RELEASED_NAMES = {("TxnOffsetCommitRequest", "generation_id"): "generation_id_or_member_epoch"}
+"""Fields that Kafka has renamed. They keep their names here, because programs use them."""
+
 
 @functools.cache
 def opened(path: Path) -> zipfile.ZipFile:
@@ -87,7 +90,8 @@ def default_of(fact: dict[str, Any]) -> Any:
 def compare(cls: type[Struct], facts: list[dict[str, Any]], common: dict[str, Any]) -> int:
     """Assert that the fields and their order are the same. Returns the number of fields."""
     fields = fields_of(cls)
-    assert [field.name for field in fields] == [snake_case(fact["name"]) for fact in facts]
+    names = [RELEASED_NAMES.get((cls.__name__, field.name), field.name) for field in fields]
+    assert names == [snake_case(fact["name"]) for fact in facts]
     count = 0
     for field, fact in zip(fields, facts, strict=True):
         where = f"{cls.__name__}.{field.name}"

@@ -41,7 +41,7 @@ class TxnOffsetCommitRequest(ApiMessage):
     group_id: Annotated[String, versions("0+")] = ""
     producer_id: Annotated[Int64, versions("0+")] = 0
     producer_epoch: Annotated[Int16, versions("0+")] = 0
-    generation_id_or_member_epoch: Annotated[Int32, versions("3+")] = -1
+    generation_id: Annotated[Int32, versions("3+")] = -1
     member_id: Annotated[String, versions("3+")] = ""
     group_instance_id: Annotated[String | None, versions("3+", nullable="3+")] = None
     topics: Annotated[list[TxnOffsetCommitRequestTopic], versions("0+")] = []

@@ -124,7 +124,7 @@ def test_version_6_has_errors_of_its_own(
 
     def error(topic: str, epoch: int) -> str:
         request = committing(producer, 5, topic)
-        request.member_id, request.generation_id_or_member_epoch = "m", epoch
+        request.member_id, request.generation_id = "m", epoch
         [result] = processing.ask(request, version).topics
         assert (result.topic_id == request.topics[0].topic_id) == (version == 6)
         return ErrorCode(result.partitions[0].error_code).name

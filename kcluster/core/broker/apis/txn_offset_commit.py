@@ -105,7 +105,7 @@ def handle(broker: BrokerContext, call: Call, request: TxnOffsetCommitRequest, t
             request.group_id,
             request.member_id,
             request.group_instance_id,
-            request.generation_id_or_member_epoch,
+            request.generation_id,
             producer,
             entries,
             later,
