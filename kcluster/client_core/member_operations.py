@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from kcluster.basics.model import process_name
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import Operation
 from kcluster.client_core.coordinator_operations import GROUPS, at_coordinator
@@ -28,8 +29,9 @@ def remove_members(
     """Remove members from a group without waiting for their sessions to end, and return their
     member ids. A member that still runs joins again.
 
-    `members` has member ids or instance ids; None stands for all members. Raises ApiError with
-    UNKNOWN_MEMBER_ID, and removes no member, when the group lacks one of them."""
+    `members` has member ids, instance ids, or processes of a streams group; None stands for all
+    members. Raises ApiError with UNKNOWN_MEMBER_ID, and removes no member, when the group lacks one
+    of them."""
     described = yield from describe_group(group)
     if not described.are_members_known:
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION, f"the members of group {group} are not known")
@@ -60,9 +62,14 @@ def remove_members(
 def _named(group: r.Group, names: Iterable[str] | None) -> list[r.GroupMember]:
     if names is None:
         return group.members
-    known = {name: each for each in group.members for name in (each.instance_id, each.member)}
+    known: dict[str | None, list[r.GroupMember]] = {}
+    for each in group.members:
+        if each.process_id:
+            for name in {each.process_id, process_name(each.process_id)}:
+                known.setdefault(name, []).append(each)
+    known |= {name: [each] for each in group.members for name in (each.instance_id, each.member)}
     try:
-        return [known[name] for name in names]
+        return [each for name in names for each in known[name]]
     except KeyError as error:
         text = f"group {group.group} has no member {error.args[0]}"
         raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, text) from None

@@ -281,9 +281,17 @@ class Group(msgspec.Struct, frozen=True):
         """Why a streams group in the state NotReady assigns no tasks; empty in other states."""
         if self.state != NOT_READY:
             return ""
-        if self.missing_topics:
-            return f"topics of its topology are missing: {first_names(self.missing_topics, 3)}"
-        return "topics of its topology are new, or have the wrong numbers of partitions"
+        names = first_names(self.missing_topics, 3)
+        if any(name in each.sources for each in self.topology for name in self.missing_topics):
+            return f"source topics are missing: {names}"
+        # StreamsGroupDescribe has no status, and no co-partition groups to derive one from.
+        reason = "its topics are new, or their numbers of partitions do not fit together"
+        if names:
+            reason = (
+                f"the broker has not created {names}, perhaps because joined topics differ in their"
+                " numbers of partitions, or an ACL is missing"
+            )
+        return f"{reason}; the application's log has the broker's reason"
 
 
 class TransactionListing(msgspec.Struct, frozen=True):

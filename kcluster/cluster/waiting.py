@@ -80,7 +80,7 @@ class WaitingMethods(ClientMethods):
             if is_stable and len(described.members) == members:
                 return described
             text = f"group {group} is {described.state} with {len(described.members)} members"
-            return "; ".join(filter(None, (text, described.why_not_ready)))
+            return _with_reason(text, described)
 
         return self._wait(stable, timeout)
 
@@ -101,7 +101,7 @@ class WaitingMethods(ClientMethods):
                 return f"there is no topic {min(missing)}"
             known.update(each.topic for each in found.partitions)
             if found.state not in ("Stable", "Empty"):
-                return f"group {group} is {found.state}"
+                return _with_reason(f"group {group} is {found.state}", found)
             rows = {TopicPartition(each.topic, each.partition): each for each in found.partitions}
             partitions = [tp for tp in roles.partition_states(image) if tp.topic in known]
             behind, is_known = [], False
@@ -194,3 +194,7 @@ def _has_event_loop() -> bool:
     except RuntimeError:
         return False
     return True
+
+
+def _with_reason(text: str, group: Group) -> str:
+    return f"{text}; {group.why_not_ready}" if group.why_not_ready else text

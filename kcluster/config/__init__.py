@@ -7,6 +7,7 @@ Names, types, defaults and rules are those of Apache Kafka 4.4.
     topics      the settings of topics
     brokers     the settings of brokers; those without an effect in kcluster are in `unhonoured`
     groups      the settings of groups and of client metrics
+    dead_letters  which topics these settings allow for the dead letters of share groups
     settings    the values in a running server
     altering    which settings of a broker a client may change while the cluster runs
     start       which settings `kcluster up -X` and configuration files may have

@@ -5,6 +5,8 @@ from __future__ import annotations
 from kcluster.basics.model import consecutive, counted, time_text
 from kcluster.core import traces as t
 
+MAYBE_MORE = "there may be more: when many records come back, brokers report only some of them"
+
 MEMBER_CHANGES = {
     t.MemberChange.JOINED: "joined",
     t.MemberChange.JOINED_AGAIN: "asked for a rebalance",

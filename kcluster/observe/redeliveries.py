@@ -14,8 +14,9 @@ from typing import Final
 import msgspec
 
 from kcluster.basics.model import counted, printable
+from kcluster.core import event_rate_limit
 from kcluster.core import traces as t
-from kcluster.core.rebalance_texts import letters_text, offsets_text, return_text
+from kcluster.core.rebalance_texts import MAYBE_MORE, letters_text, offsets_text, return_text
 from kcluster.observe.event_traces import trace_of
 from kcluster.wire.bus.events import ClusterEvent
 
@@ -124,3 +125,5 @@ def returned_lines(ranges: Sequence[ReturnedRecords]) -> Iterator[tuple[int | No
     if len(ranges) > SHOWN:
         more = counted(len(ranges) - SHOWN, "more range")
         yield None, "summary", f"and {more} of records; they are events of the type {TYPE}"
+    if len(ranges) >= event_rate_limit.SHOWN:
+        yield None, "summary", MAYBE_MORE

@@ -66,13 +66,13 @@ def test_the_commands_show_processes_tasks_and_the_topology(cluster: OtherKafka)
 
 def test_a_group_that_is_not_ready_names_the_topics_that_it_lacks(cluster: OtherKafka) -> None:
     cluster.streams.group_state = "NotReady"
-    assert printed("describe", "app").endswith("topics of its topology are missing: by-key")
+    assert "not ready: the broker has not created by-key, perhaps" in printed("describe", "app")
     assert cluster.streams.topology and cluster.streams.topology.subtopologies
     cluster.streams.topology.subtopologies[0].source_topics.append("clicks")
-    assert printed("describe", "app").endswith("topics of its topology are missing: clicks")
+    assert printed("describe", "app").endswith("source topics are missing: clicks")
     cluster.create("clicks", 1)
     cluster.create("by-key", 3)
-    assert printed("describe", "app").endswith("have the wrong numbers of partitions")
+    assert "numbers of partitions do not fit together" in printed("describe", "app")
 
 
 def test_a_member_is_evicted_with_the_heartbeat_by_which_it_would_leave(
@@ -87,4 +87,5 @@ def test_a_member_is_evicted_with_the_heartbeat_by_which_it_would_leave(
 
     monkeypatch.setattr(cluster, "_StreamsGroupHeartbeatRequest", heartbeat, raising=False)
     printed("evict", "app", "--all")
-    assert beats == [("app", "m-3", -1)]
+    printed("evict", "app", "process-")
+    assert beats == [("app", "m-3", -1)] * 2

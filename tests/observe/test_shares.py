@@ -49,8 +49,8 @@ def test_an_archived_record_is_followed_to_its_dead_letter() -> None:
 def test_of_many_ranges_the_rest_is_counted() -> None:
     journal = MadeUpJournal()
     journal.by(1, 1, *(returned(at, at, 1, t.Returned.RELEASED) for at in range(25)))
-    *_, (_, _, last) = returned_lines(returned_records(journal.events))
-    assert last.startswith("and 15 more ranges")
+    *_, (_, _, rest), (_, _, last) = returned_lines(returned_records(journal.events))
+    assert rest.startswith("and 15 more ranges") and last.startswith("there may be more")
 
 
 def test_the_state_of_the_newest_leader_counts() -> None:

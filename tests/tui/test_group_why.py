@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.results import GroupMember, Tasks
+from kcluster.client_core.results import GroupMember, Subtopology, Tasks
 from kcluster.observe.held_back import HeldBack
 from kcluster.tui.groups.watch import GroupWatch
 from kcluster.tui.groups.why import idle, why
@@ -135,8 +135,9 @@ def test_the_partitions_of_a_stopped_member_are_not_compared_with_each_other() -
 
 def test_a_streams_group_that_is_not_ready_says_so() -> None:
     waiting = group("team", [member(1, [])], "NotReady", "streams")
+    waiting = replace(waiting, topology=[Subtopology("0", ["clicks"], [], [])])
     watch = watched(Reading(replace(waiting, missing_topics=["clicks"]), lag=5, own=ORDERS))
-    assert reason(watch) == "it is not ready: topics of its topology are missing: clicks"
+    assert reason(watch) == "it is not ready: source topics are missing: clicks"
     assert not idle(watch.groups["team"])
 
 

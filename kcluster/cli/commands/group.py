@@ -38,6 +38,7 @@ from kcluster.client.positions import position
 from kcluster.client.resetting import new_offsets, refuse_active
 from kcluster.client_core.group_operations import try_delete_groups
 from kcluster.client_core.results import SHARE, STREAMS, Group
+from kcluster.config.groups import DEAD_LETTER_TOPIC
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
 
 app = typer.Typer(
@@ -264,7 +265,9 @@ def members(
 @app.command()
 def evict(
     name: Name,
-    ids: list[str] | None = argument("[MEMBER...]", "Member ids or instance ids.", default=None),
+    ids: list[str] | None = argument(
+        "[MEMBER...]", "Member ids, instance ids, or processes of a streams group.", default=None
+    ),
     all: bool = flag("--all", "Remove all members."),
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
@@ -328,6 +331,10 @@ def config(
             with refusing(f"the settings of group {name} were not changed", hint):
                 alter_configs(admin, "group", name, changes, removed or [])
             output.tick(f"group {name} changed")
+        if topic := changes.get(DEAD_LETTER_TOPIC):
+            from kcluster.cli.reports.share_group import warn_of_lost_letters
+
+            warn_of_lost_letters(admin, topic)
         with refusing(f"cannot read the settings of group {name}", ""):
             configs = admin.configs(name, "group")
     print_configs("group", name, configs, output_format)

@@ -7,7 +7,10 @@ from typing import TYPE_CHECKING, Final
 from kcluster.basics.model import TopicPartition, counted, first_names, member_name
 from kcluster.cli.framework import output
 from kcluster.client_core.results import Group
-from kcluster.core.rebalance_texts import letters_text, range_text, span_text
+from kcluster.config.dead_letters import ENABLED, objection
+from kcluster.core.event_rate_limit import SHOWN
+from kcluster.core.rebalance_texts import MAYBE_MORE, letters_text, range_text, span_text
+from kcluster.errors import ApiError
 from kcluster.observe import shares
 from kcluster.observe.local_time import clock
 from kcluster.observe.shares import InFlight
@@ -15,6 +18,7 @@ from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect, locate
 
 if TYPE_CHECKING:
+    from kcluster.client.admin import Admin
     from kcluster.observe.redeliveries import DeadLetters
 
 RANGES_SHOWN: Final = 10
@@ -50,7 +54,24 @@ def print_dead_letters(cluster: str, group: str, states: InFlight, *, is_wide: b
     for each in shown:
         output.line(f"{clock(each.at_ms)}  {each.topic}-{each.partition} {letters_text(each)}")
     if left_out := len(letters) - len(shown):
-        output.note(f"and {counted(left_out, 'earlier range')}; -o wide shows all")
+        output.note(f"and {counted(left_out, 'earlier range')}; -o wide shows them")
+    if len(letters) >= SHOWN:
+        output.note(MAYBE_MORE)
+
+
+def warn_of_lost_letters(admin: Admin, topic: str) -> None:
+    """Warn if the brokers would give up each letter for this topic."""
+    try:
+        broker = admin.configs(str(admin.cluster().brokers[0].id), "broker")
+        is_enabled = None
+        if any(each.name == topic for each in admin.topics()):
+            is_enabled = any((c.name, c.value) == (ENABLED, "true") for c in admin.configs(topic))
+    except ApiError as error:
+        output.note(f"the dead-letter topic was not checked: {error}")
+        return
+    values = {each.name: each.value or "" for each in broker}
+    if reason := objection(topic, is_enabled, lambda name: values.get(name, "")):
+        output.warning(f"letters to {topic} will be lost, because {reason}")
 
 
 def print_partitions(group: Group, states: InFlight | None, *, is_wide: bool) -> None:

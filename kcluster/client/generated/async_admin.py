@@ -259,8 +259,9 @@ class AsyncAdminMethods(AdminCalls, AsyncRunner):
         """Remove members from a group without waiting for their sessions to end, and return their
         member ids. A member that still runs joins again.
 
-        `members` has member ids or instance ids; None stands for all members. Raises ApiError with
-        UNKNOWN_MEMBER_ID, and removes no member, when the group lacks one of them."""
+        `members` has member ids, instance ids, or processes of a streams group; None stands for all
+        members. Raises ApiError with UNKNOWN_MEMBER_ID, and removes no member, when the group lacks
+        one of them."""
         from kcluster.client_core import member_operations  # noqa: PLC0415
 
         return await self._run(self._do(member_operations.remove_members(group, members, reason)))

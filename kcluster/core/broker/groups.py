@@ -17,6 +17,7 @@ from kcluster.config.groups import RACK_TAGS
 from kcluster.config.values import items
 from kcluster.core.broker.coordinator_topic import CoordinatorTopic
 from kcluster.core.coordinators.groups.sessions import Sessions, SessionsExpired
+from kcluster.core.event_rate_limit import EventRateLimit
 from kcluster.core.metadata.image import GROUP_RESOURCE
 from kcluster.core.turn import Turn
 from kcluster.errors import ErrorCode
@@ -54,6 +55,7 @@ class Groups(CoordinatorTopic["GroupShard"]):
         self._random = random
         self._shares = shares
         self.sessions = Sessions()
+        self.streams_warnings = EventRateLimit()
         self._topic_names: set[str] = set()
         """All topics at the last change. A different set means that patterns of subscriptions may
         match other topics."""

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from kcluster.basics.model import SHARE_STATE_TOPIC, TopicPartition
 from kcluster.check.history import History
+from kcluster.config.dead_letters import ENABLED
 from kcluster.config.groups import DEAD_LETTER_COPY, DEAD_LETTER_TOPIC
-from kcluster.core.broker.shares.dead_letters import ENABLED
 from kcluster.core.metadata.image import GROUP_RESOURCE
 from kcluster.sim.checks.dead_letters import LETTERS
 from kcluster.sim.checks.rare import RareStates

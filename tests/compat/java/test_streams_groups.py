@@ -280,7 +280,7 @@ def test_the_documented_permissions_are_enough(
         app.until(lambda: "Unauthorized to CREATE" in capfd.readouterr().err, "a warning")
         assert app.described().missing_topics == [app.changelog, app.repartition]
         history = ok("why", f"group:{app.group}", "-c", cluster.name)
-        assert f"not ready: topics of its topology are missing: {app.changelog}" in history
+        assert f"not ready: the broker has not created {app.changelog}" in history
         cluster.allow("alice", "create", topic=f"{app.group}-*")
         app.await_counts()
         metrics = ok("metrics", "--once", "-c", cluster.name)

@@ -13,6 +13,7 @@ from kcluster.core.broker.apis.streams_group_heartbeat import CREATION_MS, REQUE
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.features import STREAMS_VERSION
 from kcluster.core.metadata.image import GROUP_RESOURCE
+from kcluster.core.traces import Warned
 from kcluster.errors import ErrorCode
 from kcluster.wire.acl import Acl, Operation, Pattern, Permission, Resource
 from kcluster.wire.bus import servers as bus
@@ -103,6 +104,21 @@ def test_internal_topics_are_created_and_a_failure_is_reported_and_tried_again()
     assert beaten(groups, 2)[1]
     response, _ = beaten(with_changelog(groups), 2)
     assert (response.status, response.active_tasks) == ([], [TaskIds("0", [0, 1])])
+
+
+def test_wrong_partitions_and_a_refused_topology_are_reported_as_warnings() -> None:
+    groups = Groups()
+    one = r.PartitionChanged(LOG_ID, 0, [1], [1], 1, 0, 0)
+    groups.stage.dictate(r.TopicCreated("g-log", LOG_ID), one)
+    beaten(groups)
+    other = beat()
+    other.topology = Topology(0, [Subtopology("0", ["orders"])])
+    assert groups.ask(other, 1).error_code == ErrorCode.INVALID_REQUEST
+    assert [each.text for each in groups.stage[1].traced(Warned)] == [
+        "streams group g is not ready: Existing topic g-log has different number of partitions:"
+        " expected 2, found 1",
+        "streams group g has refused a member: Topology updates are not supported yet.",
+    ]
 
 
 def test_a_member_needs_to_describe_all_topics_and_to_create_the_missing_ones() -> None:

@@ -12,6 +12,8 @@ import pytest
 
 from kcluster.basics.model import SHARE_STATE_TOPIC
 from kcluster.client import Admin, Producer, ShareConsumer
+from kcluster.config.groups import DEAD_LETTER_TOPIC
+from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
 from tests.support.live.dead_letters import EXCEEDED, give_dead_letter_topic, letters_in
@@ -42,6 +44,10 @@ def test_commands_say_where_a_record_went(cluster: LiveCluster) -> None:
     [group] = json.loads(ok("group", "describe", "jobs", *at, "-o", "json"))["groups"]
     [letters] = group["dead_letters"]
     assert (letters["to_topic"], letters["to_offset"], letters["failure"]) == ("dlq.jobs", 0, "")
+    for topic, why in ("dlq.jobs", ""), ("dlq.no", "it does not exist"), ("jobs", "its name"):
+        done = kcluster("group", "config", "other", "-X", f"{DEAD_LETTER_TOPIC}={topic}", *at)
+        assert done.returncode == 0
+        assert (f"will be lost, because {why}" in done.stderr) == bool(why), done.stderr
 
 
 @pytest.mark.long

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from kcluster.core import traces
 from kcluster.core.broker.authorization.needs import CREATES_TOPICS, SEES_TOPICS, Need
 from kcluster.core.broker.topic_creation import create_topics
 from kcluster.core.coordinators.groups.streams import heartbeat, topology
@@ -47,13 +48,22 @@ SOON_MS: Final = 500
 def handle(
     broker: BrokerContext, call: Call, request: StreamsGroupHeartbeatRequest, turn: Turn
 ) -> None:
+    def warn(later: Turn, text: str) -> None:
+        """Report what ends the application. No API gives tools these reasons."""
+        if broker.groups.streams_warnings.allows(later.now_ms):
+            later.trace(traces.Warned(traces.clipped(f"streams group {request.group_id} {text}")))
+
     def refuse(later: Turn, error: ErrorCode, message: str | None = None) -> None:
+        if message and request.topology is not None:
+            warn(later, f"has refused a member: {message}")
         call.respond(later, StreamsGroupHeartbeatResponse(error_code=error, error_message=message))
 
     def beat(later: Turn, shard: GroupShard) -> None:
         def respond(when: Turn, response: StreamsGroupHeartbeatResponse) -> None:
             group = shard.find_any(request.group_id)
             for status in response.status or ():
+                if status.status_code == StatusCode.INCORRECTLY_PARTITIONED_TOPICS:
+                    warn(when, f"is not ready: {status.status_detail}")
                 is_missing = status.status_code == StatusCode.MISSING_INTERNAL_TOPICS
                 if is_missing and isinstance(group, StreamsGroup):
                     if problem := _create_topics(broker, call, group, when):

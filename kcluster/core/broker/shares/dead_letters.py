@@ -19,6 +19,8 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import NO_LEADER, TopicId
+from kcluster.config import dead_letters
+from kcluster.config.dead_letters import ENABLED
 from kcluster.core import traces
 from kcluster.core.broker import leadership
 from kcluster.core.broker.shares import dead_letter_batch
@@ -42,10 +44,6 @@ if TYPE_CHECKING:
     from kcluster.core.broker.shares.partition import Context, Letters
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.turn import Turn
-
-ENABLED: Final = "errors.deadletterqueue.group.enable"
-AUTO_CREATE: Final = "errors.deadletterqueue.auto.create.topics.enable"
-PREFIX: Final = "errors.deadletterqueue.topic.name.prefix"
 
 TIMEOUT_MS: Final = 30_000
 PAUSES_MS: Final = (2_000, 4_000, 8_000, 16_000)
@@ -103,17 +101,11 @@ class DeadLetters:
                 self._create(turn, letters)
 
     def _objection(self, topic: str) -> str:
-        """Why a topic must not get letters; empty if it may. Kafka also checks this only now, and
-        not when the group gets the setting."""
-        settings = self._state.settings
         if not topic:
             return "the group has no dead-letter topic any more"
-        if not topic.startswith(prefix := settings.text(PREFIX)):
-            return f"its name does not begin with {prefix} ({PREFIX})"
-        if topic not in self._state.image.topics:
-            is_created = settings.bool(AUTO_CREATE)
-            return "" if is_created else f"it does not exist, and {AUTO_CREATE} is false"
-        return "" if self._setting(topic, ENABLED) == "true" else f"it lacks {ENABLED}=true"
+        exists = topic in self._state.image.topics
+        is_enabled = self._setting(topic, ENABLED) == "true" if exists else None
+        return dead_letters.objection(topic, is_enabled, self._state.settings.text)
 
     def _setting(self, topic: str, name: str) -> str:
         own = self._state.image.overrides(TOPIC_RESOURCE, topic)

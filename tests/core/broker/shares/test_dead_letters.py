@@ -11,10 +11,11 @@ import pytest
 from msgspec.structs import replace
 
 from kcluster.basics.model import COORDINATOR, TopicPartition
+from kcluster.config.dead_letters import AUTO_CREATE, ENABLED
 from kcluster.config.groups import DEAD_LETTER_COPY, DEAD_LETTER_TOPIC
 from kcluster.core import traces
 from kcluster.core.broker.shares import dead_letter_batch, dead_letters
-from kcluster.core.broker.shares.dead_letters import AUTO_CREATE, ENABLED, PAUSES_MS, TIMEOUT_MS
+from kcluster.core.broker.shares.dead_letters import PAUSES_MS, TIMEOUT_MS
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE
 from kcluster.errors import ErrorCode

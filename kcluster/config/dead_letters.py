@@ -1,0 +1,22 @@
+"""Says whether a share group can write its dead letters to a topic (KIP-1191)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+ENABLED: Final = "errors.deadletterqueue.group.enable"
+AUTO_CREATE: Final = "errors.deadletterqueue.auto.create.topics.enable"
+PREFIX: Final = "errors.deadletterqueue.topic.name.prefix"
+
+
+def objection(topic: str, is_enabled: bool | None, broker_setting: Callable[[str], str]) -> str:
+    """Why a topic must not get letters; empty if it may. `is_enabled` is its setting `ENABLED`, or
+    None if it does not exist. Kafka checks this for each letter, and not when a group gets the
+    setting."""
+    if not topic.startswith(prefix := broker_setting(PREFIX)):
+        return f"its name does not begin with {prefix} ({PREFIX})"
+    if is_enabled is None:
+        is_created = broker_setting(AUTO_CREATE).lower() == "true"
+        return "" if is_created else f"it does not exist, and {AUTO_CREATE} is false"
+    return "" if is_enabled else f"it lacks {ENABLED}=true"
