@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.pages import README, ROOT, blocks
+from tests.support.pages import DOCS, README, ROOT, blocks
 
 pytestmark = [pytest.mark.live, pytest.mark.long, pytest.mark.timeout(900)]
 
@@ -41,9 +41,10 @@ def test_an_installed_kcluster_runs_the_first_minute_of_the_readme(
     programs = tmp_path / "environment" / "bin"
     run(programs / "python", "-m", "pip", "install", package)
 
-    shown = [block for block in blocks(README) if block.runs]
-    [minute] = [block.text for block in shown if block.language == "sh"]
-    [client] = [block.text for block in shown if "from kcluster." in block.text]
+    [minute] = [block.text for block in blocks(README) if block.runs and block.language == "sh"]
+    guide = blocks(DOCS / "guides" / "python-client.md")
+    client = next(block.text for block in guide if block.language == "python")
+    client = client.replace('"orders"', '"invoices"')  # The README has created that topic.
     place = {"HOME": str(tmp_path), "PATH": f"{programs}:{os.environ['PATH']}"}
     try:
         run("bash", "-euc", minute, **place)
