@@ -1,4 +1,4 @@
-"""What Admin makes of the description of a streams group (KIP-1071): its tasks and topics."""
+"""Admin converts the description of a streams group (KIP-1071) into its tasks and topics here."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Says whether a share group can write its dead letters to a topic (KIP-1191)."""
+"""These rules say which topics may get the dead letters of a share group (KIP-1191)."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ PREFIX: Final = "errors.deadletterqueue.topic.name.prefix"
 
 
 def objection(topic: str, is_enabled: bool | None, broker_setting: Callable[[str], str]) -> str:
-    """Why a topic must not get letters; empty if it may. `is_enabled` is its setting `ENABLED`, or
-    None if it does not exist. Kafka checks this for each letter, and not when a group gets the
-    setting."""
+    """Return why a topic must not get dead letters, or an empty text if it may.
+
+    `is_enabled` is the topic's setting `ENABLED`, or None if the topic does not exist. Kafka checks
+    these rules for each dead letter, and not when a group is given the topic."""
     if not topic.startswith(prefix := broker_setting(PREFIX)):
         return f"its name does not begin with {prefix} ({PREFIX})"
     if is_enabled is None:

@@ -57,6 +57,14 @@ class Settings:
         value = min(value, self.int(high)) if high else value
         return max(value, self.int(low)) if low else value
 
+    def group_session(self, group_type: str, overrides: Mapping[str, str]) -> tuple[int, int]:
+        """Return the session timeout and the heartbeat interval of a share or streams group, in ms.
+
+        A broker accepts any interval, but a member must not expire between two heartbeats."""
+        session_ms = self.group_int(f"{group_type}.session.timeout.ms", overrides)
+        heartbeat_ms = self.group_int(f"{group_type}.heartbeat.interval.ms", overrides)
+        return session_ms, heartbeat_ms if heartbeat_ms < session_ms else session_ms // 3
+
     def text(self, name: str) -> str:
         for layer in (self.dynamic, self._static):
             if name in layer:

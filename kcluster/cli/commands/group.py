@@ -38,7 +38,6 @@ from kcluster.client.positions import position
 from kcluster.client.resetting import new_offsets, refuse_active
 from kcluster.client_core.group_operations import try_delete_groups
 from kcluster.client_core.results import SHARE, STREAMS, Group
-from kcluster.config.groups import DEAD_LETTER_TOPIC
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
 
 app = typer.Typer(
@@ -331,10 +330,11 @@ def config(
             with refusing(f"the settings of group {name} were not changed", hint):
                 alter_configs(admin, "group", name, changes, removed or [])
             output.tick(f"group {name} changed")
-        if topic := changes.get(DEAD_LETTER_TOPIC):
             from kcluster.cli.reports.share_group import warn_of_lost_letters
+            from kcluster.config.groups import DEAD_LETTER_TOPIC
 
-            warn_of_lost_letters(admin, topic)
+            if topic := changes.get(DEAD_LETTER_TOPIC):
+                warn_of_lost_letters(admin, topic)
         with refusing(f"cannot read the settings of group {name}", ""):
             configs = admin.configs(name, "group")
     print_configs("group", name, configs, output_format)

@@ -1,4 +1,4 @@
-"""What `kcluster group describe` and `kcluster why` show only for share groups."""
+"""The `group` commands and `kcluster why` print these parts only for share groups."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def print_dead_letters(cluster: str, group: str, states: InFlight, *, is_wide: b
 
 
 def warn_of_lost_letters(admin: Admin, topic: str) -> None:
-    """Warn if the brokers would give up each letter for this topic."""
+    """Warn if the brokers would give up each dead letter for this topic."""
     try:
         broker = admin.configs(str(admin.cluster().brokers[0].id), "broker")
         is_enabled = None
@@ -71,7 +71,7 @@ def warn_of_lost_letters(admin: Admin, topic: str) -> None:
         return
     values = {each.name: each.value or "" for each in broker}
     if reason := objection(topic, is_enabled, lambda name: values.get(name, "")):
-        output.warning(f"letters to {topic} will be lost, because {reason}")
+        output.warning(f"dead letters to {topic} will be lost, because {reason}")
 
 
 def print_partitions(group: Group, states: InFlight | None, *, is_wide: bool) -> None:

@@ -1,4 +1,4 @@
-"""What `kcluster group describe` and `kcluster group members` show only for streams groups."""
+"""`kcluster group describe` and `kcluster group members` print these parts of a streams group."""
 
 from __future__ import annotations
 

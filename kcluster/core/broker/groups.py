@@ -198,11 +198,8 @@ class Groups(CoordinatorTopic["GroupShard"]):
         def number(name: str) -> int:
             return settings.group_int(f"streams.{name}", own)
 
-        session_ms, heartbeat_ms = number("session.timeout.ms"), number("heartbeat.interval.ms")
         return StreamsSettings(
-            session_ms,
-            # A broker accepts any interval, but a member must not expire between heartbeats.
-            heartbeat_ms if heartbeat_ms < session_ms else session_ms // 3,
+            *settings.group_session("streams", own),
             number("initial.rebalance.delay.ms"),
             number("num.standby.replicas"),
             number("task.offset.interval.ms"),

@@ -49,7 +49,7 @@ def handle(
     broker: BrokerContext, call: Call, request: StreamsGroupHeartbeatRequest, turn: Turn
 ) -> None:
     def warn(later: Turn, text: str) -> None:
-        """Report what ends the application. No API gives tools these reasons."""
+        """Record why the application fails as a warning, because no API tells tools the reason."""
         if broker.groups.streams_warnings.allows(later.now_ms):
             later.trace(traces.Warned(traces.clipped(f"streams group {request.group_id} {text}")))
 

@@ -19,8 +19,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import NO_LEADER, TopicId
-from kcluster.config import dead_letters
-from kcluster.config.dead_letters import ENABLED
+from kcluster.config.dead_letters import ENABLED, objection
 from kcluster.core import traces
 from kcluster.core.broker import leadership
 from kcluster.core.broker.shares import dead_letter_batch
@@ -93,8 +92,8 @@ class DeadLetters:
             if letters.done is None:
                 continue
             letters.topic = self._context.settings_of(letters.group).dead_letter_topic
-            if objection := self._objection(letters.topic):
-                self._end(turn, letters, letters.runs, objection)
+            if reason := self._objection(letters.topic):
+                self._end(turn, letters, letters.runs, reason)
             elif letters.topic in self._state.image.topics:
                 self._produce(turn, letters)
             else:
@@ -105,7 +104,7 @@ class DeadLetters:
             return "the group has no dead-letter topic any more"
         exists = topic in self._state.image.topics
         is_enabled = self._setting(topic, ENABLED) == "true" if exists else None
-        return dead_letters.objection(topic, is_enabled, self._state.settings.text)
+        return objection(topic, is_enabled, self._state.settings.text)
 
     def _setting(self, topic: str, name: str) -> str:
         own = self._state.image.overrides(TOPIC_RESOURCE, topic)

@@ -47,12 +47,10 @@ def settings_of(broker: Settings, own: Mapping[str, str]) -> ShareSettings:
         ago_ms = reset_duration_ms(reset)
     except ValueError:
         ago_ms = None  # Earlier releases have stored any text that begins with "by_duration:P".
-    session_ms = number("share.session.timeout.ms")
-    heartbeat_ms = number("share.heartbeat.interval.ms")
+    session_ms, heartbeat_ms = broker.group_session("share", own)
     return ShareSettings(
         session_timeout_ms=session_ms,
-        # A broker accepts any heartbeat interval, but a member must not expire between heartbeats.
-        heartbeat_interval_ms=heartbeat_ms if heartbeat_ms < session_ms else session_ms // 3,
+        heartbeat_interval_ms=heartbeat_ms,
         max_size=broker.int("group.share.max.size"),
         lock_duration_ms=number("share.record.lock.duration.ms"),
         delivery_limit=number("share.delivery.count.limit"),

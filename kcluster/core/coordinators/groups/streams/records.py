@@ -26,6 +26,7 @@ from kcluster.core.coordinators.groups.streams.group import (
     parts_of,
     task_lists,
 )
+from kcluster.core.coordinators.groups.streams.topology import inputs_of
 from kcluster.wire.messages.streams_group_heartbeat import Endpoint, KeyValue, Topology
 from kcluster.wire.records import streams_group_records as wire
 
@@ -130,10 +131,7 @@ def replay(group: StreamsGroup, key: Key, value: Value | None) -> None:
         case wire.StreamsGroupTopologyValue(epoch, subtopologies):
             facts.topology = Topology(epoch, subtopologies)
             facts.inputs = {
-                each.subtopology_id: sorted(
-                    {*each.source_topics, *(topic.name for topic in each.repartition_source_topics)}
-                )
-                for each in subtopologies
+                each.subtopology_id: sorted(set(inputs_of(each))) for each in subtopologies
             }
             group.is_stale = True
         case wire.StreamsGroupMetadataValue(epoch, hashed, validated_epoch, configs):

@@ -60,7 +60,7 @@ def check(subtopologies: Sequence[Subtopology]) -> None:
     if len({each.subtopology_id for each in subtopologies}) < len(subtopologies):
         raise _invalid("Two subtopologies have the same id.")
     for each in subtopologies:
-        if not _inputs(each):
+        if not inputs_of(each):
             raise _invalid(f"No source topics found for subtopology {each.subtopology_id}")
         for topic in each.state_changelog_topics:
             if topic.partitions:
@@ -137,7 +137,7 @@ def _decide(
                     decided[name] = count
     tasks = {}
     for each in _in_order(subtopologies):
-        count = max(counts.get(name) or decided[name] for name in _inputs(each))
+        count = max(counts.get(name) or decided[name] for name in inputs_of(each))
         tasks[each.subtopology_id] = count
         decided.update((topic.name, count) for topic in each.state_changelog_topics)
     partitions = {name: fixed.get(name) or decided[name] for name in _internal(subtopologies)}
@@ -165,7 +165,7 @@ def _repartition_counts(
     for place, each in enumerate(ordered):
         for topic in each.repartition_source_topics:
             readers.setdefault(topic.name, []).append(place)
-        if each.source_topics or any(name in decided for name in _inputs(each)):
+        if each.source_topics or any(name in decided for name in inputs_of(each)):
             queue.append((0, place))
     waiting = dict(enumerate(ordered))
     while queue:
@@ -214,7 +214,8 @@ def _in_order(subtopologies: Sequence[Subtopology]) -> list[Subtopology]:
     return sorted(subtopologies, key=lambda each: (len(each.subtopology_id), each.subtopology_id))
 
 
-def _inputs(subtopology: Subtopology) -> list[str]:
+def inputs_of(subtopology: Subtopology) -> list[str]:
+    """Return the source topics and the repartition topics that a subtopology reads."""
     return subtopology.source_topics + [each.name for each in subtopology.repartition_source_topics]
 
 
