@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable
+from itertools import zip_longest
 
 import pytest
 
@@ -28,8 +29,10 @@ def test_the_page_is_current(name: str, generate: Callable[[], str]) -> None:
     page, text = DOCS / "reference" / name, generate()
     if os.environ.get("KCLUSTER_REWRITE"):
         page.write_text(text, "utf-8")
-    is_current = page.read_text("utf-8") == text  # pytest would take long to show the difference
-    assert is_current, "try: KCLUSTER_REWRITE=1 pytest tests/test_reference.py"
+    # Only the first lines that differ are shown, because pytest would take long to compare pages.
+    lines = zip_longest(page.read_text("utf-8").split("\n"), text.split("\n"))
+    for stored, generated in lines:
+        assert stored == generated, "try: KCLUSTER_REWRITE=1 pytest tests/test_reference.py"
     assert text.startswith(GENERATED + "\n")
     assert not re.findall(r" at 0x[0-9a-f]+|/home/|/Users/|\x08", text)
     assert not [block for block in blocks(page) if block.runs and block.language != "text"]

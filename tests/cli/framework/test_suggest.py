@@ -19,8 +19,9 @@ from kcluster.cli.framework.foreign_commands import (
     WORDS,
 )
 from kcluster.cli.framework.suggest import Commands, unknown_command
-from tests.support.cli.parsing import ALL, ROOT
+from tests.support.cli.parsing import ALL
 
+ROOT = loader.commands()  # not the one that other tests share, because `main` changes its options
 KNOWN = Commands(ROOT)
 
 

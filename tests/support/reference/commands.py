@@ -151,7 +151,7 @@ def _item(param: Any) -> str:
         notes.append(f"{low} {declared.high}.")
     elif declared.low:
         notes.append(f"At least {declared.low}.")
-    if param.name == "cluster" and param.envvar:
+    if param.envvar == "KCLUSTER_CLUSTER":
         notes.append("`KCLUSTER_CLUSTER` also sets it.")
     return f"- `{name}`: {' '.join(notes)}"
 
