@@ -148,6 +148,17 @@ def test_a_group_is_deleted_when_its_members_are_gone() -> None:
     assert groups.ask(beat(epoch=1), 1).error_code == ErrorCode.GROUP_ID_NOT_FOUND
 
 
+def test_a_group_is_not_reported_as_missing_before_its_deletion_is_committed() -> None:
+    groups = consumers(2)
+    groups.ask(beat(epoch=-1), 1)
+    groups.say(DeleteGroupsRequest(groups_names=["g"]), 2)
+    groups.say(ConsumerGroupDescribeRequest(group_ids=["g"]), 1)
+    assert groups.stage[1].answers() == []
+    groups.settle()
+    [described] = groups.stage[1].answers()[-1].groups
+    assert described.error_message == "Group g not found."
+
+
 def test_classic_requests_are_refused_for_members_of_the_consumer_protocol() -> None:
     groups = consumers()
     wanted = ErrorCode.UNKNOWN_MEMBER_ID

@@ -43,8 +43,9 @@ def handle(
     def describe(later: Turn, shard: GroupShard, id: str, reply: Respond[DescribedGroup]) -> None:
         group = shard.find_consumer(id)
         if group is None:
-            what = "is not a consumer group" if shard.exists(id) else "not found"
-            reply(later, _refusal(id, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} {what}."))
+            shard.report_missing(
+                later, id, "consumer", lambda at, *why: reply(at, _refusal(id, *why))
+            )
             return
         assignor = group.preferred_assignor(shard.settings.consumer_assignors)
         described = _describe(group, assignor, broker.state.image)

@@ -44,8 +44,7 @@ def handle(
         # Tools ask this about any group, which must not make the broker begin with share groups.
         group = shard.shares.groups.get(id) if shard.shares is not None else None
         if group is None:
-            what = "is not a share group" if shard.exists(id) else "not found"
-            reply(later, _refusal(id, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} {what}."))
+            shard.report_missing(later, id, "share", lambda at, *why: reply(at, _refusal(id, *why)))
             return
         described = _describe(group, broker.state.image)
         described.authorized_operations = permitted_operations.group_operations(

@@ -7,7 +7,6 @@ sent when the state that it describes is committed.
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -44,15 +43,11 @@ def handle(
     broker: BrokerContext, call: Call, request: StreamsGroupDescribeRequest, turn: Turn
 ) -> None:
     def describe(later: Turn, shard: GroupShard, id: str, reply: Respond[DescribedGroup]) -> None:
-        def committed(result: DescribedGroup, when: Turn, error: ErrorCode) -> None:
-            reply(when, _refusal(id, error) if error else result)
-
         group = shard.find_any(id)
         if not isinstance(group, StreamsGroup):
-            what = "is not a streams group" if shard.exists(id) else "not found"
-            absent = _refusal(id, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} {what}.")
-            # The deletion of the group may not be committed yet (REP-7).
-            shard.when_committed(later, shard.log.log_end_offset, partial(committed, absent))
+            shard.report_missing(
+                later, id, "streams", lambda at, *why: reply(at, _refusal(id, *why))
+            )
             return
         described = DescribedGroup(
             group_id=id,
@@ -67,7 +62,11 @@ def handle(
             topology_description_status=NOT_STORED if request.include_topology_description else 0,
             assignor_name=STICKY,
         )
-        shard.when_committed(later, group.written_end, partial(committed, described))
+
+        def committed(when: Turn, error: ErrorCode) -> None:
+            reply(when, _refusal(id, error) if error else described)
+
+        shard.when_committed(later, group.written_end, committed)
 
     def respond(later: Turn, described: list[DescribedGroup]) -> None:
         call.respond(later, StreamsGroupDescribeResponse(groups=described))

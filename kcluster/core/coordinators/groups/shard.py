@@ -8,7 +8,7 @@ appending to the log.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -81,6 +81,26 @@ class GroupShard(GroupTable):
         self._pending_offsets = 0
 
     # --- groups ---------------------------------------------------------------------------
+
+    def report_missing(
+        self,
+        turn: Turn,
+        id: str,
+        group_type: str,
+        refuse: Callable[[Turn, ErrorCode, str | None], None],
+    ) -> None:
+        """Call `refuse` with the error and the message for a group that does not exist, or that has
+        another type. Deletions are committed first, as a new leader could undo them (REP-7)."""
+        if self.exists(id):
+            refuse(turn, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} is not a {group_type} group.")
+            return
+
+        def committed(later: Turn, error: ErrorCode) -> None:
+            message = None if error else f"Group {id} not found."
+            refuse(later, error or ErrorCode.GROUP_ID_NOT_FOUND, message)
+
+        of_shares = 0 if self.shares is None else self.shares.deletions_end
+        self.when_committed(turn, max(self.deletions_end, of_shares), committed)
 
     def session_expired(self, member: ClassicMember, turn: Turn) -> None:
         rebalance.session_expired(self, member.group, member, turn)
@@ -179,7 +199,7 @@ class GroupShard(GroupTable):
             batch.append(records.group_tombstone(group.id, turn.wall_ms))
         base_offset = self.append(turn, batch, done)
         self._replay_deletions(group, partitions, base_offset)
-        end_offset = base_offset + len(batch)
+        end_offset = self.deletions_end = base_offset + len(batch)
         if isinstance(group, ConsumerGroup):
             stop_clocks(self, group)
             group.is_dead = True

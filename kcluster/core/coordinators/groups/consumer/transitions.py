@@ -338,8 +338,7 @@ def fence(
         draft.then.append(lambda later: tracing.removed(shard, group, gone, cause, later))
         names = ", ".join(member.id for member in gone)
         bump_epoch(draft, turn, f"{names}: {cause}", always=True)
-        if not group.members and type(group) is not ConsumerGroup:
-            # An empty streams group has nothing left to assign (STR-4).
+        if not group.members and group.IS_ASSIGNED_WHEN_EMPTY:
             draft.add(draft.records.target_epoch_entry(group.id, group.epoch, 0))
 
         def let_go(later: Turn) -> None:

@@ -92,6 +92,7 @@ class StreamsFacts(Facts):
 class StreamsGroup(ConsumerGroup):
     protocol_type: ClassVar[str] = "streams"
     TYPE: ClassVar[str] = "streams"
+    IS_ASSIGNED_WHEN_EMPTY: ClassVar[bool] = True  # STR-4
     facts: StreamsFacts
 
     def __init__(self, id: str, offsets: Offsets | None = None) -> None:
