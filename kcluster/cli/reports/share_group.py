@@ -10,7 +10,7 @@ from kcluster.client_core.results import Group
 from kcluster.config.dead_letters import ENABLED, objection
 from kcluster.core.event_rate_limit import SHOWN
 from kcluster.core.rebalance_texts import MAYBE_MORE, letters_text, range_text, span_text
-from kcluster.errors import ApiError
+from kcluster.errors import ApiError, ErrorCode
 from kcluster.observe import shares
 from kcluster.observe.local_time import clock
 from kcluster.observe.shares import InFlight
@@ -63,15 +63,23 @@ def warn_of_lost_letters(admin: Admin, topic: str) -> None:
     """Warn if the brokers would give up each dead letter for this topic."""
     try:
         broker = admin.configs(str(admin.cluster().brokers[0].id), "broker")
-        is_enabled = None
-        if any(each.name == topic for each in admin.topics()):
-            is_enabled = any((c.name, c.value) == (ENABLED, "true") for c in admin.configs(topic))
+        is_enabled = _takes_dead_letters(admin, topic)
     except ApiError as error:
         output.note(f"the dead-letter topic was not checked: {error}")
         return
     values = {each.name: each.value or "" for each in broker}
     if reason := objection(topic, is_enabled, lambda name: values.get(name, "")):
         output.warning(f"dead letters to {topic} will be lost, because {reason}")
+
+
+def _takes_dead_letters(admin: Admin, topic: str) -> bool | None:
+    """Return None if the topic does not exist. Raises ApiError, also if ACLs hide the topic."""
+    try:
+        return any((each.name, each.value) == (ENABLED, "true") for each in admin.configs(topic))
+    except ApiError as error:
+        if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            return None
+        raise
 
 
 def print_partitions(group: Group, states: InFlight | None, *, is_wide: bool) -> None:
