@@ -136,7 +136,17 @@ def test_any_port_keeps_a_requested_port_that_is_free() -> None:
     made.set_up_brokers(1, port, is_any_port=True)
     assert [broker.port for broker in made.cluster.brokers] == [port]
     made.set_up_brokers(1, None, is_any_port=True)
-    assert [broker.port for broker in made.cluster.brokers] == [port]
+    assert ([broker.port for broker in made.cluster.brokers], made.notes) == ([port], [])
+
+
+def test_any_port_says_when_it_moves_the_ports_of_a_cluster() -> None:
+    made = claimed()
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        old = other.getsockname()[1]
+        made.cluster.brokers = [find.BrokerEntry(1, old)]
+        made.set_up_brokers(1, None, is_any_port=True)
+    new = made.cluster.brokers[0].port
+    assert made.notes == [f"a port was in use, so the ports now begin at {new}, not {old}"]
 
 
 KEEPS = """

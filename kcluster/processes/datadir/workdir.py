@@ -320,9 +320,14 @@ class Workdir:
     ) -> None:
         """Set up `count` brokers: see `BrokerPorts.set_up`."""
         is_copy = self.original is not None
+        before = self.cluster.brokers
         self._broker_ports.set_up(
             self.cluster, count, port, is_any_port=is_any_port, wants_others=is_copy, racks=racks
         )
+        if before and port is None and not is_copy:
+            old, new = before[0].port, self.cluster.brokers[0].port
+            if old != new:
+                self.notes.append(f"a port was in use, so the ports now begin at {new}, not {old}")
 
     def set_up_registry(self, *, is_any_port: bool) -> None:
         """Listen on the port of the schema registry: see `RegistryPort.set_up`."""
