@@ -10,7 +10,9 @@ import pytest
 
 from kcluster import AsyncCluster, Cluster
 from kcluster.cluster import ClusterTimeout
+from kcluster.cluster.operations.restart import rolling_restart
 from kcluster.errors import ArgumentError, NotFound, NotRunning, Unhealthy, UsageError
+from tests.support.live.web_server import until
 
 pytestmark = pytest.mark.live
 
@@ -99,6 +101,20 @@ def test_a_rolling_restart_that_cannot_finish_stops_no_broker(cluster: Cluster) 
         cluster.rolling_restart(timeout=1)
     assert [process.id for process in cluster.rolling_restart(0)] == [0]
     assert cluster._control.states()[1:] == before
+
+
+@pytest.mark.long
+def test_a_rolling_restart_stops_no_further_broker_when_one_has_failed(cluster: Cluster) -> None:
+    orders = cluster.topic("orders", replicas=3)
+
+    def fail(_: object) -> None:
+        cluster.kill(3)
+        until(lambda: 3 not in orders.partition(0).isr)
+
+    before = cluster._control.states()[2]
+    with pytest.raises(ClusterTimeout, match="broker 3 is not in the ISR"):
+        rolling_restart(cluster._connections, [1, 2], 10_000, fail)
+    assert cluster._control.states()[2] == before
 
 
 def test_start_and_resume_take_roles_and_unknown_roles_are_refused(cluster: Cluster) -> None:

@@ -1,7 +1,7 @@
 """The rolling restart, during which at most one replica of a partition is down.
 
-wait until all replicas are in sync
-for each broker:  stop (leaders move to other brokers) --> start --> wait until it is in sync
+for each broker:  wait until all replicas are in sync --> stop (leaders move to other brokers)
+                  --> start --> wait until it is in sync
 """
 
 from __future__ import annotations
@@ -61,9 +61,10 @@ def rolling_restart(
                 f"a rolling restart needs {needed} to be running",
                 f"kcluster {words_of(repair)} -c {control.name}",
             )
-    _await_in_sync(connections, None, timeout_ms)
     restarted = []
     for id in ids or brokers:
+        # Another broker may have failed since the last step.
+        _await_in_sync(connections, None, timeout_ms)
         stop_ms = _duration_ms(control.command, c.Stop([id], timeout_ms))
         start_ms = _duration_ms(control.command, c.Start([id], timeout_ms))
         in_sync_ms = _duration_ms(_await_in_sync, connections, id, timeout_ms)
