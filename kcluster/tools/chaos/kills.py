@@ -25,6 +25,7 @@ from kcluster.errors import TimedOut, UsageError
 from kcluster.observe.failover import Failover
 from kcluster.observe.timeline import Timeline
 from kcluster.supervisor_client.find import connect
+from kcluster.supervisor_client.process_commands import process_names
 from kcluster.wire.bus import control as c
 
 if TYPE_CHECKING:
@@ -124,7 +125,11 @@ def carry_out(
         if load is not None:
             load.stop()
             on_step(CheckStep.AWAIT_REPLICAS)
-            load.finish()
+            killed = {id for timeline in result.timelines for id in timeline.victims if id >= 0}
+            down = sorted(killed) if plan.restart_after_ms is None else []
+            if down:
+                load.notes.append(f"{process_names(down)} stayed down; try --restart-after 1s")
+            load.finish(down)
             on_step(CheckStep.READ_REPLICAS)
             result.check = load.judge()
     return result

@@ -177,6 +177,17 @@ def test_random_kills_under_a_checked_load_lose_nothing(cluster: LiveCluster) ->
     assert check["acknowledged"] > 0
 
 
+def test_a_check_is_incomplete_and_says_why_when_the_broker_stays_down(
+    own_cluster: Callable[..., LiveCluster],
+) -> None:
+    own_cluster("down", brokers=3)
+    done = kcluster("kill-broker", "2", "-c", "down", "--check", "-o", "json")
+    check = json.loads(done.stdout)["check"]
+    assert (done.returncode, check["verdict"], check["lost"]) == (10, "incomplete", 0)
+    assert "broker 2 stayed down; try --restart-after 1s" in check["notes"]
+    assert not [note for note in check["notes"] if "and ISR" in note], "it has waited for the ISR"
+
+
 def test_ctrl_c_ends_repeated_kills_with_their_report(cluster: LiveCluster) -> None:
     process = subprocess.Popen(
         [sys.executable, "-m", "kcluster.cli.main", "kill-broker", "-c", "live", "--random",

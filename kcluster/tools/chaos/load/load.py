@@ -17,7 +17,7 @@ import contextlib
 import os
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING, Final
 
 from kcluster.check.groups import GroupHistory
@@ -209,9 +209,9 @@ class Load:
             self._stopped_ms = wall_ms()
             self._stops_writing.set()
 
-    def finish(self) -> None:
+    def finish(self, down: Collection[int] = ()) -> None:
         """End the writing; then wait for acknowledgements, for full ISRs, and for the readers to
-        reach the end."""
+        reach the end. The brokers in `down` stay down, so the ISRs need not have them."""
         self.stop()
         settle_s = self.plan.settle_s
         for writer in self._writers:
@@ -226,7 +226,7 @@ class Load:
             if admin is None:
                 self.notes.append(f"no broker could be reached in {settle_s:g} s")
             else:
-                self._await_in_sync(admin, settle_s)
+                self._await_in_sync(admin, settle_s, down)
                 self._update_ends(admin)
         self._finish_reading(settle_s)
         with self._admin(0) as admin:
@@ -250,7 +250,7 @@ class Load:
             self._has_crashed = True
             self.notes.append(f"{thread.name} crashed, which is a bug: {thread.crash}")
 
-    def _await_in_sync(self, admin: Admin, settle_s: float) -> None:
+    def _await_in_sync(self, admin: Admin, settle_s: float, down: Collection[int]) -> None:
         deadline = time.monotonic() + settle_s
         while True:
             states = self._topic.states(admin)
@@ -258,7 +258,7 @@ class Load:
                 f"{self.plan.topic}-{state.index} has leader {state.leader} and ISR"
                 f" {sorted(state.isr)} of {sorted(state.replicas)}"
                 for state in states
-                if state.leader < 0 or set(state.isr) != set(state.replicas)
+                if state.leader < 0 or set(state.replicas).difference(state.isr, down)
             ]
             if states and not behind:
                 return
