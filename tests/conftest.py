@@ -52,6 +52,15 @@ def _no_command_line() -> Iterator[None]:
     command_hints.remember([])
 
 
+@pytest.fixture
+def no_garbage_collection() -> Iterator[None]:
+    """A test that counts calls needs this. A collection would add the calls of finalizers, and
+    those of the callback with which Hypothesis measures it."""
+    gc.disable()
+    yield
+    gc.enable()
+
+
 @pytest.fixture(scope="session")
 def live_home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """Where the clusters of this test run are recorded, apart from the user's own, whose config

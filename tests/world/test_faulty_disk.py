@@ -44,6 +44,7 @@ def calls_of(work: Callable[[], object]) -> Counter[str]:
     return calls
 
 
+@pytest.mark.usefixtures("no_garbage_collection")
 def test_an_append_calls_the_same_functions_as_on_a_real_disk(tmp_path: Path) -> None:
     calls = []
     for disk_type in (RealDisk, FaultyDisk):

@@ -21,9 +21,12 @@ from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
 from tests.support.core.broker.stage import Member, Stage, fetch, produce
 
-pytestmark = pytest.mark.skipif(
-    sys.version_info[:2] != (3, 11), reason="other versions of Python count calls in another way"
-)
+pytestmark = [
+    pytest.mark.skipif(
+        sys.version_info[:2] != (3, 11), reason="other versions of Python count calls differently"
+    ),
+    pytest.mark.usefixtures("no_garbage_collection"),
+]
 
 ROUNDS = 20
 VALUES = [bytes(1000)] * 16
