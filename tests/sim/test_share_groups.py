@@ -17,6 +17,7 @@ def test_share_groups_survive_the_faults_of_a_seed(seed):
 
 
 @pytest.mark.long
+@pytest.mark.timeout(300)
 def test_dead_letters_survive_the_faults_of_some_seeds():
     outcomes = [run(Trial(seed, share_groups=3)) for seed in range(1, 9)]
     assert [each.failure for each in outcomes] == [None] * len(outcomes)
