@@ -123,6 +123,9 @@ class Shard(ABC):
         self.deadlines = deadlines
         self.phase = Phase.LOADING
         self.waiting: dict[WaitingForLoad, None] = {}
+        self.deletions_end = 0
+        """A group coordinator keeps here the end offset (exclusive) of the last records that have
+        deleted a group of any type."""
         self._loading: Loading | None = Loading(log, self.replay)
         """None when the log is read."""
         self._started_ms = -1

@@ -90,7 +90,8 @@ class GroupShard(GroupTable):
         refuse: Callable[[Turn, ErrorCode, str | None], None],
     ) -> None:
         """Call `refuse` with the error and the message for a group that does not exist, or that has
-        another type. Deletions are committed first, as a new leader could undo them (REP-7)."""
+        another type. The call for a missing group waits until all deletions of groups are
+        committed, because a new leader could undo them before that (REP-7)."""
         if self.exists(id):
             refuse(turn, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} is not a {group_type} group.")
             return
@@ -99,8 +100,7 @@ class GroupShard(GroupTable):
             message = None if error else f"Group {id} not found."
             refuse(later, error or ErrorCode.GROUP_ID_NOT_FOUND, message)
 
-        of_shares = 0 if self.shares is None else self.shares.deletions_end
-        self.when_committed(turn, max(self.deletions_end, of_shares), committed)
+        self.when_committed(turn, self.deletions_end, committed)
 
     def session_expired(self, member: ClassicMember, turn: Turn) -> None:
         rebalance.session_expired(self, member.group, member, turn)

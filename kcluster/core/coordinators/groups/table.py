@@ -51,8 +51,6 @@ class GroupTable(Shard):
         self._broker = broker
         self.shares: ShareTable | None = None
         """None until the first share group is needed: see `share_table`."""
-        self.deletions_end = 0
-        """The end offset of the last deletion of a group in the log (exclusive)."""
         self._deleted_topics: dict[str, int] = {}
         """For each deleted topic whose committed offsets must still be deleted: the end offset of
         this shard's log when the topic was deleted. Offsets that were committed later stay, because

@@ -222,6 +222,19 @@ def test_deleted_offsets_and_groups_leave_no_state() -> None:
     assert described(queue.lead(2), to=2).error_code == ErrorCode.GROUP_ID_NOT_FOUND
 
 
+def test_a_group_is_not_reported_as_missing_before_its_deletion_is_committed() -> None:
+    groups = Queue(2)
+    joining = beat()
+    joining.subscribed_topic_names = ["missing"]  # The group then has no states to delete first.
+    groups.ask(joining, 1)
+    groups.ask(beat(epoch=-1), 1)
+    groups.say(DeleteGroupsRequest(["g"]), 2)
+    groups.say(ShareGroupDescribeRequest(["g"]), 1)
+    assert groups.stage[1].answers() == []
+    groups.settle()
+    assert groups.stage[1].answers()[-1].groups[0].error_message == "Group g not found."
+
+
 def test_a_broker_without_share_groups_imports_none_of_their_code() -> None:
     program = """
 import sys

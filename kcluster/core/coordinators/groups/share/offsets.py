@@ -159,7 +159,7 @@ def _finish(table: ShareTable, group: ShareGroup, turn: Turn, *, ends_group: boo
         return
     if ends_group:
         del table.groups[group.id]
-        table.deletions_end = group.written_end
+        table.shard.deletions_end = group.written_end
         turn.trace(traces.GroupDeleted(group.id))
     request, group.request = group.request, None
     if request is not None:

@@ -42,8 +42,6 @@ class ShareTable:
         self.broker = broker
         self._exists = exists
         self.groups: dict[str, ShareGroup] = {}
-        self.deletions_end = 0
-        """The end offset of the last deletion of a share group in the log (exclusive)."""
 
     def find(self, id: str, *, creates: bool = False) -> ShareGroup:
         """The group of this id. If `creates`, a missing group is new, and exists from its first
