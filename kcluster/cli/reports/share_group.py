@@ -73,7 +73,8 @@ def warn_of_lost_letters(admin: Admin, topic: str) -> None:
 
 
 def _takes_dead_letters(admin: Admin, topic: str) -> bool | None:
-    """Return None if the topic does not exist. Raises ApiError, also if ACLs hide the topic."""
+    """Return whether the topic is enabled for dead letters, or None if it does not exist. Raises
+    ApiError for any other error, for example when ACLs hide the topic."""
     try:
         return any((each.name, each.value) == (ENABLED, "true") for each in admin.configs(topic))
     except ApiError as error:

@@ -134,7 +134,7 @@ class ConsumerGroup:
     protocol_type: ClassVar[str] = PROTOCOL_TYPE
     TYPE: ClassVar[str] = "consumer"
     IS_ASSIGNED_WHEN_EMPTY: ClassVar[bool] = False
-    """Whether the assignment epoch follows the group epoch when the last member leaves."""
+    """If this is true, the assignment epoch becomes the group epoch when the last member leaves."""
 
     def __init__(self, id: str, offsets: Offsets | None = None) -> None:
         self.id = id
