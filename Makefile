@@ -28,7 +28,7 @@ unexport PYTHONDONTWRITEBYTECODE
 FUZZ_SECONDS ?= 60
 MODEL_EXAMPLES ?= 1000
 
-.PHONY: up setup setup-test setup-fuzz setup-browser setup-docs test check fix test-pure test-live test-portable test-macos-rules test-long test-java test-kafkas test-node test-browser test-clients test-environments bench bench-kafka soak sim fuzz mutants screenshots docs lock
+.PHONY: up setup setup-test setup-fuzz setup-browser setup-docs test check fix test-pure test-live test-portable test-macos-rules test-long test-catalogue test-java test-kafkas test-node test-browser test-clients test-environments bench bench-kafka soak sim fuzz mutants screenshots docs lock
 
 up: $(RUN_READY)
 	@$(PY) -m kcluster.cli.main up
@@ -95,7 +95,11 @@ test-macos-rules: $(TEST_READY)
 # What takes too long for every run: all the ways in which disks fail and files are damaged, each
 # client in groups, quotas, lessons, further seeds of random tests.
 test-long: $(TEST_READY)
-	$(PY) -m pytest -n 0 -m "long and not java and not node and not clients"
+	$(PY) -m pytest -n 0 -m "long and not catalogue and not java and not node and not clients"
+
+# `kcluster test-app` on each service of tests/live/trials/catalogue.py. They mostly wait.
+test-catalogue: $(TEST_READY)
+	$(PY) -m pytest -n 8 --maxschedchunk 1 -m "catalogue" tests/live/trials
 
 test-java: $(TEST_READY)
 	$(PY) -m pytest -n 0 -m "java"

@@ -86,6 +86,7 @@ nav:
       - reference/guarantees.md
       - reference/kafka-apis.md
       - reference/clients.md
+      - reference/test-app.md
       - reference/scenarios.md
       - reference/record-formats.md
       - reference/schema-registry.md

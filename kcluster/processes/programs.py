@@ -94,6 +94,14 @@ class Programs:
                 total += process.memory_info().rss
         return total
 
+    def processor_s(self) -> float:
+        """The processor time that the running processes of the programs have used."""
+        total = 0.0
+        for process in _marked(self._mark):
+            with contextlib.suppress(psutil.Error):
+                total += sum(process.cpu_times()[:4])  # with that of children that have ended
+        return total
+
     def close(self) -> None:
         """Kill all processes, and delete the directory."""
         for process in [*self._marks]:

@@ -8,14 +8,16 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from kcluster.basics.model import TopicPartition
 from kcluster.cli import main
 from kcluster.tools.trials import engine
 from kcluster.tools.trials.causes import Usage
-from kcluster.tools.trials.engine import Tried
+from kcluster.tools.trials.plan import Line
+from kcluster.tools.trials.recovery import Tried
 from kcluster.tools.trials.reference import Observed
-from kcluster.tools.trials.report import Step, TrialReport
+from kcluster.tools.trials.report import Step
 from kcluster.tools.trials.results import Result
 from kcluster.tools.trials.trials import Trial
 
@@ -32,13 +34,14 @@ class Scripted:
     def __init__(self, capsys: pytest.CaptureFixture[str]) -> None:
         self._capsys = capsys
         self.references: list[list[Result] | Exception] = [results()] * 3
-        self.acks = -1
+        self.acks, self.isolation_level = -1, "read_committed"
         self.tries: dict[str, Iterator[dict[str, Any] | Exception]] = {}
         """For each try of a trial: the fields of `Tried`, or the error that the try raises."""
         self.started: list[str] = []
-        """The names of all runs."""
+        """The names of all runs with the whole input."""
 
     def leaves(self, trial: str, found: list[Result], **fields: Any) -> None:
+        """The next run of the trial leaves these results, and these other fields of `Tried`."""
         self.tries[trial] = iter([{"results": {"out": found}, **fields}])
 
     def raises(self, trial: str, error: Exception, times: int = 2) -> None:
@@ -46,24 +49,35 @@ class Scripted:
 
     @property
     def usages(self) -> set[Usage]:
-        return {Usage("librdkafka", "librdkafka 2.0", self.acks, False, False, "read_committed")}
+        return {
+            Usage("librdkafka", "librdkafka 2.0", self.acks, False, False, self.isolation_level)
+        }
 
-    def observe(self, setup: object, number: int) -> Observed:
-        self.started.append("reference")
+    def observe(self, setup: object, number: int, only: list[Line] | None = None) -> Observed:
+        """Each line of the input has the result at its position."""
         if isinstance(found := self.references[number], Exception):
             raise found
-        ends = {TopicPartition("out", 0): len(found)}
-        return Observed({"out": found}, ends, ["app"], False, 1, self.usages, 0)
+        if only is None:
+            self.started.append("reference")
+        else:
+            found = [one for line, one in enumerate(found, 1) if ("in", line) in only]
+        ends, early = {TopicPartition("out", 0): len(found)}, {"out": found[: COUNT // 5]}
+        return Observed(
+            {"out": found}, ends, ["app"], False, 1, self.usages, 0, early_results=early,
+            written=["audit", "out"] if setup.plan.outputs else ["out"],
+        )  # fmt: skip
 
-    def run_trial(self, setup: object, reference: object, trial: Trial, **_: object) -> Tried:
+    def run_trial(self, _: object, trial: Trial, portions: object, tried: Tried, **__: object):
         self.started.append(trial.name)
         fields = next(self.tries.get(trial.name, iter(())), {})
         if isinstance(fields, Exception):
             raise fields
-        report = TrialReport(trial.name, trial.about, "same", steps=[Step(1, "it is killed")])
-        return Tried(
-            report, usages=self.usages, **{"results": {"out": self.references[0]}} | fields
-        )
+        tried.report = replace(tried.report, steps=[Step(1, "it is killed")])
+        tried.usages, tried.results = self.usages, tried.expected or {"out": self.references[0]}
+        for name, value in fields.items():
+            if name != "refused":
+                setattr(tried, name, value)
+        return {("in", number + 1) for number in fields.get("refused", ())}
 
     def command(self, *options: str, program: str = "true") -> tuple[int, str, str]:
         """The exit code, the output and the notes of `kcluster test-app`."""

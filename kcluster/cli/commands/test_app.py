@@ -45,6 +45,11 @@ def test_app(
     ),
     expect: Expect = option("--expect", "What the program promises.", Expect.AT_LEAST_ONCE),
     strict: bool = flag("--strict", "Fail at warnings, too."),
+    fail_on: list[str] | None = option(
+        "--fail-on KIND",
+        "Fail at this kind of warning, too: stuck, crash-loop, dead-letters, duplicates,"
+        " wrong-totals, reordered, stale or aborted-processed. Can be repeated.",
+    ),
     trial: list[str] | None = option("--trial NAME", "Run only this trial; can be repeated."),
     keep: bool = flag(
         "--keep",
@@ -92,9 +97,16 @@ def test_app(
     ),
     settle: str = option(
         "--settle TIME",
-        "Results are complete when none has come for this time. Raise it for a program that writes"
-        " results long after it has committed their input.",
+        "Results are complete when none has come for this time. Missing results get 30 s more, or"
+        " this time if it is longer. Raise it for a program that writes results long after it has"
+        " committed their input.",
         "2s",
+    ),
+    refuse_for: str = option(
+        "--refuse-for TIME",
+        "Longest time for which the trial refuse lets a write fail. Raise it for a program that"
+        " retries longer before it gives up.",
+        "40s",
     ),
     jobs: int | None = option(
         "-j, --jobs N",
@@ -127,7 +139,8 @@ def test_app(
 
     The exit code is 11 if the expectation is broken, and 10 if there is no verdict. A lost record
     breaks at-least-once. Duplicates, wrong totals and processed records of aborted transactions
-    also break exactly-once. Other findings are warnings. With -o wide, each finding is explained,
+    also break exactly-once. Other findings are warnings. A trial that could not have shown a loss,
+    or whose results were not compared, has not passed. With -o wide, each finding is explained,
     also those with the same cause.
 
     The clusters take the options of `kcluster run`, and the program gets the same variables. By
@@ -150,6 +163,7 @@ def test_app(
         inputs=_files("--input", input, has_topics=not feed),
         expect="exactly-once" if expect is Expect.EXACTLY_ONCE else "at-least-once",
         strict=strict,
+        fail_on=fail_on or (),
         trials=trial or (),
         lookups=_files("--lookup", lookup, has_topics=True),
         outputs=results or (),
@@ -163,6 +177,7 @@ def test_app(
         cluster=start.cluster_arguments(context),
         timeout=milliseconds(timeout) / 1000,
         settle=milliseconds(settle) / 1000,
+        refuse_for=milliseconds(refuse_for) / 1000,
         jobs=jobs,
         keep=keep,
     )

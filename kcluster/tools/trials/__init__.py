@@ -2,16 +2,20 @@
 
 The program runs twice without faults, and then once for each trial, each time on a new cluster.
 
-engine     runs the references and the trials side by side: begin here
-plan       what the user has asked for, and the records of the input files
-trials     the ten trials: which fault each provokes, and at which moment
-reference  runs the program without faults, and learns what it reads and writes
-run        one cluster with the program: waits for it, kills it, and reads its results
-instance   one instance of the program, with its directory and its output
-feeders    give the program its input, through topics or a command, and see what it has confirmed
-schemas    encodes the input and decodes the results, if the cluster has a schema registry
-results    learns which fields vary, and compares results with those of the references
-causes     the cause of a finding, and its cure in the words of the program's library
-report     the outcome as one value, which is also the JSON output
-documents  the outcome as text, JUnit XML and HTML
+engine        runs the references and the trials side by side: begin here
+plan          what the user has asked for, and the records of the input files
+trials        the ten trials: which fault each provokes, and at which moment
+stage         the steps of which trials consist: portions of the input, faults and waits
+recovery      lets the program finish after a fault, with restarts, and waits for late results
+reference     runs the program without faults, and learns what it reads and writes
+run           one cluster with the program: waits for it, kills it, and reads its results
+instance      one instance of the program, with its directory and its output
+feeders       give the program its input, through topics or a command, and see what it has confirmed
+schemas       encodes the input and decodes the results, if the cluster has a schema registry
+results       learns which fields vary, and compares results with those of the references
+dead_letters  finds the input records in dead letters
+verdict       turns the differences into findings with a cause, and the findings into a verdict
+causes        the cause of a finding, and its cure in the words of the program's library
+report        the outcome as one value, which is also the JSON output
+documents     the outcome as text, JUnit XML and HTML
 """

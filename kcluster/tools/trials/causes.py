@@ -7,7 +7,6 @@ from typing import Final
 
 import msgspec
 
-from kcluster.tools.trials.results import Kind
 from kcluster.wire.bus.monitoring import ClientConnection
 
 LIBRARIES: Final = {
@@ -219,22 +218,12 @@ IN_SHARE_GROUP: Final = {
 """What takes the place of a cause, by its text, if the program reads in a share group."""
 
 
-class Facts(msgspec.Struct, frozen=True):
-    """What decides the cause, besides the trial and the kind of its finding."""
-
-    usages: Collection[Usage]
-    has_feed: bool
-    is_share_group: bool
-    is_state: bool
-
-
-def explain(trial: str, kind: Kind, facts: Facts) -> tuple[str, str]:
-    """(cause, cure) of a finding."""
-    cause = _cause(trial, kind, facts)
-    if facts.is_share_group and cause is not REPLAY_TO_STATE:
+def explain(cause: Cause, usages: Collection[Usage], is_share_group: bool) -> tuple[str, str]:
+    """The text of a cause with what the brokers have seen, and its cure for this program."""
+    if is_share_group and cause is not REPLAY_TO_STATE:
         cause = IN_SHARE_GROUP.get((REPLAY if cause is OUTSIDE else cause).text, cause)
-    readers = [each for each in facts.usages if each.isolation_level]
-    writers = [each for each in facts.usages if each.acks is not None]
+    readers = [each for each in usages if each.isolation_level]
+    writers = [each for each in usages if each.acks is not None]
     library = max(
         (each.library for each in (readers if cause.is_of_reader else writers)), default=""
     )
@@ -242,36 +231,3 @@ def explain(trial: str, kind: Kind, facts: Facts) -> tuple[str, str]:
     if cause in (WEAK_ACKS, NO_IDEMPOTENCE, REPLAY, OUTSIDE):
         clients = {each.writes for each in writers}
     return "; ".join([cause.text, *sorted(clients)]), cause.cures.get(library, cause.cure)
-
-
-def _cause(trial: str, kind: Kind, facts: Facts) -> Cause:
-    writers = [each for each in facts.usages if each.acks is not None]
-    if kind in (Kind.STUCK, Kind.CRASH_LOOP):
-        return MALFORMED if trial == "garbage" else HANGS if kind is Kind.STUCK else ENDS
-    if kind is Kind.DEAD_LETTERS:
-        return DEAD_LETTERS
-    if kind is Kind.ABORTED:
-        return UNCOMMITTED
-    if kind is Kind.LOST:
-        return _cause_of_loss(trial, {each.acks for each in writers}, has_feed=facts.has_feed)
-    if facts.is_state:
-        return REPLAY_TO_STATE
-    is_retry = trial in ("lost-answer", "overtake", "leader") or kind is Kind.REORDERED
-    # A producer does not send a batch again after the error of `refuse`.
-    if is_retry and trial != "refuse" and not all(each.is_idempotent for each in writers):
-        return NO_IDEMPOTENCE
-    if kind is Kind.REORDERED:
-        return OUT_OF_TURN
-    return OUTSIDE if any(each.is_transactional for each in writers) else REPLAY
-
-
-def _cause_of_loss(trial: str, acks: set[int | None], *, has_feed: bool) -> Cause:
-    if trial == "first-commit":
-        return LATEST
-    if trial == "garbage":
-        return TAKES_OTHERS
-    if 0 in acks or (1 in acks and trial == "leader"):
-        return WEAK_ACKS
-    if has_feed:
-        return EARLY_ANSWER
-    return EARLY_COMMIT if trial in ("hold-one", "no-commit", "zombie") else IGNORED_ERROR

@@ -11,6 +11,7 @@ from kcluster.tools.chaos.reports import html_page, junit
 from kcluster.tools.chaos.reports.markup import text
 from kcluster.tools.trials.report import Finding, OutputReport, Report, TrialReport
 from kcluster.tools.trials.results import FIELDS_NAMED, Kind
+from kcluster.tools.trials.run import STATE
 
 WORDS: Final = {
     Kind.LOST: "lost",
@@ -24,6 +25,13 @@ WORDS: Final = {
     Kind.CRASH_LOOP: "crash loop",
 }
 
+UNDECIDED: Final = {
+    "not-provoked": "not provoked",
+    "inconclusive": "inconclusive",
+    "not-applicable": "does not apply",
+}
+"""The words for the outcomes that have a reason."""
+
 MARKS: Final = {"failure": "✗", "error": "?", "system-out": "!", "skipped": "-", "": "✓"}
 STYLES: Final = {"ok": "ok", "broken": "violated", "incomplete": "incomplete"}
 """The classes of `html_page.STYLE` for each verdict."""
@@ -36,18 +44,18 @@ def summary(finding: Finding) -> str:
 
 def outcome(trial: TrialReport) -> str:
     if trial.reason:
-        what = "not provoked" if trial.outcome == "not-provoked" else "does not apply"
-        return f"{what}: {trial.reason}"
+        return f"{UNDECIDED[trial.outcome]}: {trial.reason}"
     restarts = f" (the program ended {counted(trial.exits, 'time')})" if trial.exits else ""
-    return ("; ".join(map(summary, trial.findings)) or "same") + restarts
+    uncompared = "" if trial.is_compared else "; not compared"
+    return ("; ".join(map(summary, trial.findings)) or "same") + restarts + uncompared
 
 
 def _standing(trial: TrialReport) -> str:
     """The element of JUnit XML for a trial; empty if it has passed without a warning."""
-    if trial.reason:
-        return "error" if trial.is_needed else "skipped"
     if any(finding.fails for finding in trial.findings):
         return "failure"
+    if trial.reason or trial.is_needed:
+        return "error" if trial.is_needed else "skipped"
     return "system-out" if trial.findings else ""
 
 
@@ -62,11 +70,11 @@ def conclusion(report: Report) -> str:
         what = ", ".join(words for kind, words in WORDS.items() if kind in kinds)
         return f"{report.expect} failed in {with_and(names['failure'])}: {what}"
     if names["error"]:
-        return f"no verdict: {with_and(names['error'])} could not be provoked"
+        return f"no verdict: {'; '.join(_obstacles(report))}"
     if report.verdict != "ok":
         return "no verdict: no trial has provoked a failure"
     tried = [trial for trial in report.trials if not trial.reason]
-    unfinished = [each.title for each in tried if any(not one.count for one in each.findings)]
+    unfinished = [each.title for each in tried if not each.is_compared]
     parts = []
     if compared := len(tried) - len(unfinished):
         warned = len(names["system-out"]) - len(unfinished)
@@ -75,6 +83,41 @@ def conclusion(report: Report) -> str:
     if unfinished:
         parts.append(f"in {with_and(unfinished)}, the program did not finish its work")
     return "; ".join(parts)
+
+
+def _obstacles(report: Report) -> Iterator[str]:
+    """Why the trials that the verdict needs have not passed."""
+    texts = {
+        "not-provoked": "{} could not be provoked",
+        "inconclusive": "{} cannot tell whether records are lost",
+        "differs": "in {}, the program did not finish its work after the repair",
+    }
+    for kind, sentence in texts.items():
+        if titles := [one.title for one in report.trials if one.is_needed and one.outcome == kind]:
+            yield sentence.format(with_and(titles))
+
+
+def coverage(report: Report) -> Iterator[str]:
+    """What the verdict covers, and what it does not."""
+    if not report.trials:
+        return
+    failed = [output.name for output in report.outputs if output.failed_in]
+    compared = f"compared {with_and(output.name for output in report.outputs)}"
+    yield f"covered: {compared}" + (
+        f"; made the writes to {with_and(failed)} fail" if failed else ""
+    )
+    spared = [output.name for output in report.outputs if not output.failed_in]
+    gaps = [f"writes to {name} never failed" for name in spared if name != STATE]
+    gaps.append(
+        "the database never failed"
+        if STATE in spared
+        else "no database or other service was compared or made to fail"
+    )
+    if report.uncompared_topics:
+        gaps.append(f"--results leaves out {first_names(report.uncompared_topics, FIELDS_NAMED)}")
+    if report.omitted_trials:
+        gaps.append(f"--trial leaves out {counted(len(report.omitted_trials), 'trial')}")
+    yield f"NOT covered: {'; '.join(gaps)}"
 
 
 def _output(output: OutputReport) -> str:
@@ -90,7 +133,9 @@ def _output(output: OutputReport) -> str:
 
 
 def _learned(report: Report) -> Iterator[str]:
-    if report.groups:
+    if not report.commits:
+        yield "the program commits no offsets, so only its results show when it is done"
+    elif report.groups:
         groups = first_names(report.groups, FIELDS_NAMED)
         yield f"group {groups} commits within {report.commit_s:g} s"
     yield from report.clients
@@ -136,6 +181,9 @@ def lines(report: Report, *, is_wide: bool = False) -> Iterator[str]:
     for trial in report.trials:
         mark = MARKS[_standing(trial)]
         yield f"{mark} {trial.title:<{title_width}}  {trial.about:<{width}}  {outcome(trial)}"
+    if report.trials:
+        yield ""
+    yield from coverage(report)
 
 
 def junit_document(report: Report) -> str:
@@ -146,8 +194,9 @@ def junit_document(report: Report) -> str:
         standing = _standing(trial)
         title = f"{trial.title}: {trial.about}"
         cases.append(junit.Case(title, standing, [outcome(trial), *told] if standing else []))
-    problem = [conclusion(report), *_learned(report)] if report.verdict == "incomplete" else []
-    cases.append(junit.Case("there is a verdict", "error", problem))
+    has_verdict = report.verdict != "incomplete"
+    told = [conclusion(report), *coverage(report), *(() if has_verdict else _learned(report))]
+    cases.append(junit.Case("there is a verdict", "system-out" if has_verdict else "error", told))
     return junit.suite("test-app", report.seconds, cases)
 
 
@@ -156,7 +205,7 @@ def html_document(report: Report) -> str:
     body = [
         f'<header class="{STYLES[report.verdict]}"><h1>{text(title)}</h1>',
         f'<p class="soft"><code>{text(shlex.join(report.program))}</code></p>',
-        *(f"<p>{text(line)}</p>" for line in _learned(report)),
+        *(f"<p>{text(line)}</p>" for line in (*coverage(report), *_learned(report))),
         "</header><h2>Trials</h2>",
         *html_page.table(
             ("", "trial", "what happens", "outcome"),

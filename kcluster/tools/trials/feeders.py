@@ -8,8 +8,9 @@ offer the input again, so its results must not be lost.
 from __future__ import annotations
 
 import contextlib
+import sys
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Final
 
@@ -20,7 +21,7 @@ from kcluster.cluster import Cluster
 from kcluster.errors import ApiError, Unhealthy, UsageError
 from kcluster.observe.files.jsonl import Input
 from kcluster.tools.trials.instance import Instance
-from kcluster.tools.trials.plan import InputFile, Plan
+from kcluster.tools.trials.plan import InputFile, Line, Plan
 from kcluster.wire.bus.monitoring import ClientConnection
 
 Item = tuple[str, Input]
@@ -30,6 +31,7 @@ SKIPPED: Final = 7
 """How many offsets lie before the input when it is to begin at other offsets."""
 
 PLACES_NAMED: Final = 4
+NOT_FETCHED: Final = "the program does not fetch from"
 RETRY_S: Final = 0.1
 
 
@@ -49,6 +51,12 @@ class TopicFeeder:
         """In each partition, the first offset of the last portion that has a record there."""
         self._ends: dict[TopicPartition, int] = {}
         self.groups: list[Group] = []
+        self.offsets: dict[TopicPartition, set[int]] = {tp: set() for tp in self._all()}
+        """The offsets that the feeder has used. The program has written all others itself."""
+        self.expects_commits = True
+        """If False, the input counts as nearly confirmed as soon as it is written."""
+        self.has_group = False
+        """Whether a group has assigned some of the input to the program."""
 
     def skip_offsets(self) -> None:
         """Let the input begin at other offsets, which shows the fields that are copies of them."""
@@ -56,6 +64,8 @@ class TopicFeeder:
         for tp in partitions * SKIPPED:
             self._cluster.own_producer.send(tp.topic, b"", partition=tp.partition)
         self._cluster.own_producer.flush()
+        for tp in partitions:
+            self.offsets[tp].update(range(SKIPPED))
         self._cluster.own_admin.delete_records(dict.fromkeys(partitions, SKIPPED))
 
     def _all(self) -> list[TopicPartition]:
@@ -73,7 +83,8 @@ class TopicFeeder:
     def send_aborted(self, items: Iterable[Item]) -> None:
         producer = Producer(cluster=self._cluster.name, transactional_id="kcluster-test-app")
         with producer, contextlib.suppress(_Abort), producer.transaction():
-            self._write(producer, items)
+            for tp, last in dict(self._write(producer, items)).items():
+                self.offsets[tp].add(last + 1)  # the abort marker
             raise _Abort
 
     def _write(self, producer: Producer, items: Iterable[Item]) -> list[tuple[TopicPartition, int]]:
@@ -91,9 +102,12 @@ class TopicFeeder:
                     timestamp_ms=at_ms,
                 )  # fmt: skip
                 sent.append(delivery)
-            return [(each.tp, each.offset) for each in map(producer.wait, sent) if each.tp]
+            written = [(each.tp, each.offset) for each in map(producer.wait, sent) if each.tp]
         except ApiError as error:
             raise UsageError("the input cannot be written", str(error)) from None
+        for tp, offset in written:
+            self.offsets[tp].add(offset)
+        return written
 
     def refresh(self) -> None:
         """A program may take a new group at each start, so those without members do not count."""
@@ -108,15 +122,20 @@ class TopicFeeder:
                 return f"group {group.group} is not ready: {group.why_not_ready}"
         stable = [group for group in self.groups if group.state == "Stable"]
         assigned = {tp for group in stable for member in group.members for tp in member.partitions}
-        for tp in self._all():
+        self.has_group |= not assigned.isdisjoint(self.offsets)
+        unread = [
+            TopicPartition(topic.name, each.index)
+            for topic in self._cluster.own_admin.topics([*self._partitions])
+            for each in topic.partitions
+            if not any(topic.name in one.reads_from for one in clients.get(each.leader, ()))
+        ]
+        # A program that assigns its partitions itself is ready when it fetches them.
+        is_self_assigned = not self.has_group and len(unread) < len(self.offsets)
+        for tp in () if is_self_assigned else self.offsets:
             if tp not in assigned:
                 others = first_names(sorted({each.topic for each in assigned}), PLACES_NAMED)
                 return f"no group reads {tp}" + (others and f"; the program reads {others}")
-        for topic in self._cluster.own_admin.topics([*self._partitions]):
-            for each in topic.partitions:
-                if not any(topic.name in one.reads_from for one in clients.get(each.leader, ())):
-                    return f"the program does not fetch from {topic.name}-{each.index}"
-        return ""
+        return f"{NOT_FETCHED} {unread[0]}" if unread else ""
 
     @property
     def is_share_group(self) -> bool:
@@ -124,12 +143,18 @@ class TopicFeeder:
 
     @property
     def position(self) -> dict[tuple[str, TopicPartition], int]:
-        """The committed offsets, by group and partition. -1 where a member has committed none."""
+        """The committed offsets, by group and partition. -1 where a member has committed none. What
+        the program has written to its own input does not count, because that may never end."""
         return {
-            (group.group, TopicPartition(each.topic, each.partition)): each.committed or -1
+            (group.group, tp): min(each.committed or -1, self._ends.get(tp, sys.maxsize))
             for group in self.groups
             for each in group.partitions
+            for tp in [TopicPartition(each.topic, each.partition)]
         }
+
+    @property
+    def has_commits(self) -> bool:
+        return any(offset > 0 for offset in self.position.values())
 
     @property
     def position_text(self) -> str:
@@ -144,20 +169,29 @@ class TopicFeeder:
     @property
     def is_confirmed(self) -> bool:
         """Whether all input is committed, and so is what the program has written for itself, as to
-        a repartition topic."""
+        a repartition topic or to its own input."""
         inner = [
             each.lag
             for group in self.groups
             for each in group.partitions
-            if each.topic not in self._partitions and each.committed is not None
+            if each.committed is not None
+            if (each.log_end or 0)
+            > len(self.offsets.get(TopicPartition(each.topic, each.partition), ()))
         ]
         return self._has_committed(self._ends) and not any(inner)
+
+    @property
+    def has_read_all(self) -> bool:
+        """Whether the program has committed all records, also aborted ones. A marker may follow."""
+        lags = [each.lag for group in self.groups for each in group.partitions]
+        return all(lag is None or lag <= 1 for lag in lags)
 
     @property
     def is_nearly_confirmed(self) -> bool:
         """Whether some of the last portion is committed in each partition. Some programs never
         commit the very last records."""
-        return self._has_committed({tp: first + 1 for tp, first in self._firsts.items()})
+        least = {tp: first + 1 for tp, first in self._firsts.items()}
+        return not self.expects_commits or self._has_committed(least)
 
     def close(self) -> None:
         """Nothing runs in the background."""
@@ -167,7 +201,9 @@ class CommandFeeder:
     """Runs the command of `--feed` for one record after the other, in a thread."""
 
     groups: Sequence[Group] = ()
-    is_share_group = False
+    offsets: Mapping[TopicPartition, set[int]] = {}
+    is_share_group = has_group = expects_commits = False
+    has_commits = True
 
     def __init__(self, plan: Plan, instance: Instance) -> None:
         self._plan = plan
@@ -178,6 +214,7 @@ class CommandFeeder:
         self.is_starting = True
         """Whether the program has just been started."""
         self.acknowledged: list[Item] = []
+        self.refused: set[Line] = set()
         self.refusal = ""
         """Why the last input that was not acknowledged has failed."""
         self.position = 0
@@ -203,6 +240,7 @@ class CommandFeeder:
                 if is_patient and not self._is_closed:
                     time.sleep(RETRY_S)
                     continue
+                self.refused.add((item[0], record.number))
             else:
                 self.acknowledged.append(item)
             self.position += 1

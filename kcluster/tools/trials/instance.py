@@ -59,6 +59,11 @@ class Instance:
                 raise InvalidInput(f"cannot run {words[0]}", error.strerror or "") from None
 
     @property
+    def is_started(self) -> bool:
+        """Whether the program was started, and has not been killed since."""
+        return self._process is not None
+
+    @property
     def exit_code(self) -> int | None:
         """None unless the program has ended by itself."""
         status = None if self._process is None else self._process.poll()

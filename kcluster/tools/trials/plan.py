@@ -11,8 +11,18 @@ import msgspec
 from kcluster.errors import InvalidInput
 from kcluster.observe.files import jsonl
 from kcluster.observe.files.record_file import json_object, read_records
+from kcluster.tools.trials.results import Kind
 
 Expectation = Literal["at-least-once", "exactly-once"]
+
+BREAKS: Final = {
+    "at-least-once": {Kind.LOST},
+    "exactly-once": {Kind.LOST, Kind.DUPLICATES, Kind.WRONG_TOTALS, Kind.ABORTED},
+}
+"""The findings that break each expectation. The others are warnings."""
+
+Line = tuple[str, int]
+"""Identifies an input record by its topic, and by the number of its line in the file."""
 
 RECORDS_MIN: Final = 10
 """Fewer records do not fill the three phases of a trial."""
@@ -29,6 +39,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     expect: Expectation = "at-least-once"
     strict: bool = False
     """Whether warnings fail, too."""
+    fail_on: Sequence[str] = ()
+    """The kinds of warnings that fail, such as "stuck"."""
     trials: Sequence[str] = ()
     """The names of the trials to run; empty for all."""
     lookups: Mapping[str, str | Path] = {}
@@ -52,6 +64,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """How long the program may take to start, or to commit again."""
     settle: float = 2
     """For how long the program must write nothing before its results count as complete."""
+    refuse_for: float = 40
+    """For how long the trial `refuse` goes on while the program retries its write."""
     jobs: int | None = None
     """How many runs there are at once; None for as many as the machine allows."""
     keep: bool = False
@@ -74,10 +88,22 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
             problem = f"the expectation is at-least-once or exactly-once, not {self.expect!r}"
         elif self.keep and len(self.trials) != 1:
             problem = "--keep keeps the cluster of one trial, which --trial names"
-        elif min(self.timeout, self.settle) <= 0:
-            problem = "--timeout and --settle must be above 0"
+        elif min(self.timeout, self.settle, self.refuse_for) <= 0:
+            problem = "--timeout, --settle and --refuse-for must be above 0"
+        elif unknown := self._failing_kinds - {*Kind}:
+            problem = f"--fail-on takes one of {', '.join(Kind)}, and not {min(unknown)!r}"
         if problem:
             raise InvalidInput("the program cannot be tested like this", problem, EXAMPLE)
+
+    @property
+    def _failing_kinds(self) -> set[str]:
+        texts = [self.fail_on] if isinstance(self.fail_on, str) else self.fail_on
+        names = [name.strip().lower() for text in texts for name in text.split(",")]
+        return {name.replace("_", "-").replace(" ", "-") for name in names} | BREAKS[self.expect]
+
+    def fails_at(self, kind: Kind) -> bool:
+        """Whether a finding of this kind breaks the expectation."""
+        return self.strict or kind in self._failing_kinds
 
 
 class InputFile(msgspec.Struct, frozen=True):

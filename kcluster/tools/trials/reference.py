@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -16,17 +16,30 @@ import msgspec
 from kcluster.basics.model import TopicPartition, first_names
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.causes import Usage
-from kcluster.tools.trials.feeders import CommandFeeder, Item, TopicFeeder
-from kcluster.tools.trials.plan import Plan
-from kcluster.tools.trials.results import FIELDS_NAMED, Output, Result, learn
-from kcluster.tools.trials.run import STATE, Run, Setup, running, stale_state
+from kcluster.tools.trials.feeders import CommandFeeder, TopicFeeder
+from kcluster.tools.trials.plan import Line, Plan
+from kcluster.tools.trials.results import FIELDS_NAMED, Output, Result, learn, with_history
+from kcluster.tools.trials.run import QUIET_S, STATE, Run, Setup, running, stale_state
 
 BORDERS: Final = (0.2, 0.55, 0.35)
 """The share of the input in the first portion of each reference."""
 
-INNER_WORDS: Final = ("changelog", "repartition", "subscription-re")
-"""Kafka Streams and Quix Streams have one of these, and the id of their group, in the names of
-topics that they keep for themselves."""
+FAULT_BEGINS, FAULT_ENDS = 0.2, 0.8
+"""The part of the input that comes under a fault, as shares of its records."""
+
+COMMIT_PROBE_S: Final = 10
+"""A program without a group that has committed nothing for this long counts as one that never does.
+Clients commit automatically every 5 s."""
+
+
+class Portions(msgspec.Struct, frozen=True):
+    """The input of a trial: what comes before its fault, under it, and after the repair."""
+
+    before: list[Line]
+    under: list[Line]
+    after: list[Line]
+    is_single: bool = False
+    """Whether one record comes under the fault, so that no other record can hide its loss."""
 
 
 class Observed(msgspec.Struct, frozen=True):
@@ -40,6 +53,13 @@ class Observed(msgspec.Struct, frozen=True):
     commit_s: float
     usages: set[Usage]
     rss_bytes: int
+    processor_s: float = 0
+    has_group: bool = True
+    """False if the program assigns its partitions itself."""
+    early_results: dict[str, list[Result]] = {}
+    """The results of the first portion."""
+    written: list[str] = []
+    """All topics with results, also those that are not compared."""
 
 
 class Reference(msgspec.Struct, frozen=True):
@@ -47,6 +67,9 @@ class Reference(msgspec.Struct, frozen=True):
 
     first: Observed
     outputs: list[Output]
+    covering: frozenset[str] = frozenset()
+    """The outputs in which one record can hide the loss of another, because it overwrites a row, or
+    because its duplicate equals the lost result."""
 
     @property
     def topics(self) -> list[str]:
@@ -54,34 +77,50 @@ class Reference(msgspec.Struct, frozen=True):
         names = [output.name for output in self.outputs if output.name != STATE]
         return sorted(names, key=lambda name: -len(self.first.results.get(name, ())))
 
+    @property
+    def main_output(self) -> str:
+        """The topic with the most results, or else the state."""
+        return next(iter(self.topics), STATE)
+
+    def differs(self, results: Mapping[str, list[Result]], names: Container[str]) -> bool:
+        """Whether a comparison would tell these results from those of the whole input, in one of
+        the outputs with these names."""
+        return any(
+            output.marks(output.expecting(results.get(output.name, [])).results)
+            != output.marks(output.results)
+            for output in self.outputs
+            if output.name in names
+        )
+
     def busiest(self, topic: str) -> TopicPartition:
         """The partition of an output topic that has the most results."""
         counts = Counter(result.partition for result in self.first.results[topic])
         return TopicPartition(topic, max(sorted(counts), key=counts.__getitem__))
 
 
-def observe(setup: Setup, number: int, only: Container[int] | None = None) -> Observed:
-    """Run the reference with this number, from 0. `only` has the lines of the input to use, if not
-    all. Raises Unhealthy when the program does not do its work."""
+def observe(setup: Setup, number: int, only: Sequence[Line] | None = None) -> Observed:
+    """Run the reference with this number, from 0. `only` has the input to use, if not all. Raises
+    Unhealthy when the program does not do its work."""
     with running(setup, "reference") as run:
         feeder = run.feeder
         if number and isinstance(feeder, TopicFeeder):
             feeder.skip_offsets()
         run.begin()
         run.check_first_state()
-
-        def portion(begin: float, end: float) -> list[Item]:
-            items = run.portion(begin, end)
-            return items if only is None else [item for item in items if item[1].number in only]
-
-        run.send(portion(0, BORDERS[number]))
-        _expect(run, lambda: feeder.is_nearly_confirmed)
-        # The program has just committed, so the next commit shows its interval.
-        sent_s, position = time.monotonic(), feeder.position
-        run.send(portion(BORDERS[number], 1))
-        _expect(run, lambda: feeder.position != position or feeder.is_confirmed)
-        commit_s = time.monotonic() - sent_s
-        setup.commit_s = max(setup.commit_s, commit_s)
+        early_results, commit_s = {}, 0.0
+        if only is None:
+            run.send(run.encoded(setup.portion(0, BORDERS[number])))
+            _await_first_commit(run)
+            # The program has just committed, so the next commit shows its interval.
+            committed_s, position = time.monotonic(), feeder.position
+            early_results = {name: run.results_so_far(name) for name in _outputs(run)}
+            run.send(run.encoded(setup.portion(BORDERS[number], 1)))
+            if feeder.has_commits:
+                _expect(run, lambda: feeder.position != position or feeder.is_confirmed)
+            commit_s = time.monotonic() - committed_s
+            setup.commit_s = max(setup.commit_s, commit_s)
+        else:
+            run.send(run.encoded(only))
         _expect(run, lambda: run.is_done(setup.plan.settle))
         if isinstance(feeder, CommandFeeder) and len(feeder.acknowledged) < feeder.position:
             what = "the program does not acknowledge each input without a fault"
@@ -94,33 +133,61 @@ def observe(setup: Setup, number: int, only: Container[int] | None = None) -> Ob
             commit_s,
             run.usages,
             run.programs.rss_bytes(),
+            run.programs.processor_s(),
+            feeder.has_group,
+            early_results,
+            _written(run),
         )
 
 
+def _await_first_commit(run: Run) -> None:
+    """Wait until the program has confirmed the first portion, or has shown that it never commits. A
+    member of a group gets the whole timeout, because Kafka Streams commits every 30 s."""
+    setup, feeder = run.setup, run.feeder
+    probe_s = max(COMMIT_PROBE_S, setup.plan.settle)
+
+    def is_over() -> bool:
+        if setup.is_job:
+            return (run.instance.exit_code == 0 and not feeder.has_commits) or run.is_done(QUIET_S)
+        never_commits = not (feeder.has_group or feeder.has_commits) and run.quiet_s >= probe_s
+        return never_commits or (feeder.is_nearly_confirmed and setup.commits)
+
+    is_confirmed = run.wait(is_over)
+    is_working = run.instance.exit_code == (0 if setup.is_job else None)
+    if is_working and not feeder.has_commits and (_written(run) or run.plan.state):
+        setup.commits = feeder.expects_commits = False
+        setup.commit_s = max(setup.commit_s, 0 if setup.is_job else probe_s)
+    elif not (is_confirmed and is_working and feeder.has_commits):
+        raise _failure(run)
+
+
 def _expect(run: Run, is_over: Callable[[], object]) -> None:
-    if run.wait(is_over) and run.instance.exit_code is None:
-        return
+    if not run.wait(is_over):
+        raise _failure(run)
+
+
+def _failure(run: Run) -> Unhealthy:
     feeder = run.feeder
     if isinstance(feeder, CommandFeeder) and not feeder.acknowledged:
-        raise run.failure(feeder.refusal)
-    if feeder.is_nearly_confirmed:
-        raise run.failure("the program still writes; --results TOPIC names the topics with results")
-    raise run.failure(f"the program has confirmed only {feeder.position_text}")
+        return run.failure(feeder.refusal)
+    if not feeder.is_nearly_confirmed:
+        return run.failure(f"the program has confirmed only {feeder.position_text}")
+    if run.setup.is_job:
+        return run.failure("the job has not exited")
+    return run.failure("the program still writes; --results TOPIC names the topics with results")
 
 
-def _outputs(run: Run) -> list[str]:
-    """The topics with results, and the state."""
-    groups = [group.group for group in run.feeder.groups]
-
-    def is_inner(topic: str) -> bool:
-        has_word = any(word in topic for word in INNER_WORDS)
-        return topic == "_schemas" or (has_word and any(group in topic for group in groups))
-
+def _written(run: Run) -> list[str]:
+    """The topics to which the program has written results."""
     counts = Counter({topic: -len(given) for topic, given in run.setup.project.records.items()})
     for tp, end in run.ends.items():
         counts[tp.topic] += end
-    written = {topic for topic in +counts if not is_inner(topic)}
-    return sorted(run.plan.outputs or written) + ([STATE] if run.plan.state else [])
+    return sorted(topic for topic in +counts if not run.is_inner(topic))
+
+
+def _outputs(run: Run) -> list[str]:
+    """The topics that are compared, and the state."""
+    return sorted(run.plan.outputs or _written(run)) + ([STATE] if run.plan.state else [])
 
 
 def reference_of(setup: Setup, runs: Sequence[Observed]) -> Reference:
@@ -152,7 +219,28 @@ def reference_of(setup: Setup, runs: Sequence[Observed]) -> Reference:
         before = output.marks(setup.first_state or ())
         if output.name == STATE and before == output.marks(output.results):
             raise stale_state()
-    return Reference(first, outputs)
+    if not setup.commits and names == [STATE]:
+        raise Unhealthy(
+            "the program commits no offsets and writes no topic",
+            "so the brokers cannot see when it stores a result, which is when a fault has to come",
+        )
+    outputs = [_with_history(output, runs) for output in outputs]
+    covering = {
+        output.name
+        for output in outputs
+        if output.by_last_value or output.trends or not output.is_distinct
+        or (output.name == STATE and len(output.results) < setup.records)
+    }  # fmt: skip
+    return Reference(first, outputs, frozenset(covering))
+
+
+def _with_history(output: Output, runs: Sequence[Observed]) -> Output:
+    if output.by_last_value:
+        return with_history(output, [runs[0].results[output.name]])
+    if output.name != STATE:
+        return output
+    by_border = sorted(zip(BORDERS, runs, strict=False), key=lambda pair: pair[0])
+    return with_history(output, [run.early_results.get(STATE, []) for _, run in by_border])
 
 
 def _named(name: str, fields: set[str]) -> set[str]:

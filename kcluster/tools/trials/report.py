@@ -2,18 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Final, Literal
+from typing import Literal
 
 import msgspec
 
 from kcluster.tools.trials.plan import Expectation
 from kcluster.tools.trials.results import Kind
-
-BREAKS: Final = {
-    "at-least-once": {Kind.LOST},
-    "exactly-once": {Kind.LOST, Kind.DUPLICATES, Kind.WRONG_TOTALS, Kind.ABORTED},
-}
-"""The findings that break each expectation. The others are warnings."""
 
 
 class Step(msgspec.Struct, frozen=True):
@@ -25,7 +19,7 @@ class Step(msgspec.Struct, frozen=True):
 class Finding(msgspec.Struct, frozen=True):
     kind: Kind
     fails: bool
-    """Whether it breaks the expectation, or is a warning with `--strict`."""
+    """Whether it breaks the expectation, also through `--strict` or `--fail-on`."""
     output: str
     """The topic, or "the state"; empty if the results were not compared."""
     count: int
@@ -39,11 +33,11 @@ class Finding(msgspec.Struct, frozen=True):
 class TrialReport(msgspec.Struct, frozen=True):
     name: str
     about: str
-    outcome: Literal["same", "differs", "not-provoked", "not-applicable"]
+    outcome: Literal["same", "differs", "not-provoked", "inconclusive", "not-applicable"]
     reason: str = ""
-    """Why the trial was not provoked, or does not apply."""
+    """Why the trial was not provoked, could not have shown a loss, or does not apply."""
     is_needed: bool = False
-    """Whether there is no verdict, because this trial was not provoked."""
+    """Whether there is no verdict, because this trial has neither passed nor failed."""
     findings: list[Finding] = []
     steps: list[Step] = []
     exits: int = 0
@@ -51,7 +45,9 @@ class TrialReport(msgspec.Struct, frozen=True):
     cluster: str = ""
     """The name of the cluster that `--keep` has kept."""
     topic: str = ""
-    """The output topic whose writes failed, if the trial has run once for each."""
+    """The output for which the trial was run, if it has run once for each."""
+    is_compared: bool = True
+    """False if the program could not finish its work, so that its results were not compared."""
 
     @property
     def title(self) -> str:
@@ -68,6 +64,8 @@ class OutputReport(msgspec.Struct, frozen=True):
     has_order: bool
     is_distinct: bool
     """False if many results are equal, so that a duplicate can hide a loss."""
+    failed_in: list[str] = []
+    """The trials that made the writes to this output fail, and compared the results."""
 
 
 class Report(msgspec.Struct, frozen=True, kw_only=True):
@@ -81,8 +79,14 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     groups: list[str] = []
     commit_s: float = 0
     """How long the program takes to commit."""
+    commits: bool = True
+    """False if the program commits no offsets, so that only its results show its progress."""
     clients: list[str] = []
     """The libraries of the program, with the settings that the brokers have seen."""
     outputs: list[OutputReport] = []
+    uncompared_topics: list[str] = []
+    """The topics to which the program writes, and which `--results` leaves out."""
     trials: list[TrialReport] = []
+    omitted_trials: list[str] = []
+    """The trials that `--trial` leaves out."""
     seconds: float = 0

@@ -6,11 +6,16 @@ whose values differ between the references, such as a time or a uuid, is left ou
 
 A program that aggregates writes other intermediate values when its input comes in other portions,
 as it does in the references. Only the last value of each key is compared then.
+
+A *row* is a result that later input changes: the last value of a key, or a row of a database that
+is updated. A row that is *behind* the references lacks some input, which is a loss.
 """
 
 from __future__ import annotations
 
+import contextlib
 import enum
+import itertools
 import json
 import re
 from collections import Counter
@@ -18,6 +23,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from kcluster.basics.model import first_names
 from kcluster.errors import Unhealthy
@@ -64,7 +70,10 @@ class Result(msgspec.Struct, frozen=True):
     def of(
         cls, partition: int, key: str | None, value: str | None, headers: Mapping[str, str]
     ) -> Result:
-        fields = {f"header {name}": text for name, text in headers.items()}
+        fields: dict[str, str] = {}
+        for name, text in headers.items():
+            inner = _json_object(text)
+            fields |= dict(_flat(f"header {name}", inner)) if inner else {f"header {name}": text}
         try:
             fields |= _flat("value", json.loads(value or "null"))
         except (ValueError, RecursionError):
@@ -80,7 +89,17 @@ def _cut(text: str) -> str:
     return text if len(text) <= EXAMPLE_CHARACTERS else f"{text[:EXAMPLE_CHARACTERS]}..."
 
 
+def _json_object(text: str) -> object:
+    """The object of a text that is one in JSON; otherwise None."""
+    with contextlib.suppress(ValueError, RecursionError):
+        return json.loads(text) if text.startswith("{") else None
+    return None
+
+
 def _flat(path: str, value: object) -> Iterator[tuple[str, str]]:
+    """JSON inside a string is divided too, because the order of its keys means nothing."""
+    if isinstance(value, str):
+        value = _json_object(value) or value
     if isinstance(value, dict) and value:
         for name, inner in value.items():
             yield from _flat(f"{path}.{name}".encode(errors="backslashreplace").decode(), inner)
@@ -109,9 +128,36 @@ class Output(msgspec.Struct, frozen=True):
     by_last_value: bool
     has_order: bool = False
     """Whether the order of the results of each key is compared."""
+    trends: dict[str, int] = {}
+    """The fields of rows that later input changes: 1 for a number that only grows, -1 for one that
+    only shrinks, and 0 for other fields. Empty if the results are no rows."""
+    earlier: frozenset[Mark] = frozenset()
+    """Rows that the references had before their end, and that only a loss can bring back."""
 
     def mark(self, result: Result) -> Mark:
         return frozenset(item for item in result.fields.items() if item[0] in self.stable)
+
+    def row(self, result: Result) -> object:
+        """What a result has in common with its earlier and later values."""
+        if self.trends and not self.by_last_value:
+            return frozenset(item for item in self.mark(result) if item[0] not in self.trends)
+        return result.key if "key" in self.stable else None
+
+    def is_behind(self, result: Result, wanted: Result) -> bool:
+        """Whether a value of a row lacks input that the wanted value has."""
+        steps = (trend * _step(result, wanted, field) for field, trend in self.trends.items())
+        return self.mark(result) in self.earlier or any(step > 0 for step in steps)
+
+    def expecting(self, results: list[Result]) -> Output:
+        """This output, with the results that a reference has for another input."""
+        return replace(self, results=_last_values(results) if self.by_last_value else results)
+
+    def following(self, before: list[Result]) -> Output:
+        """This output, for a trial in which one record leads from `before` to the results. A row
+        that is still as it was before has then lost that record."""
+        before = self.expecting(before).results
+        earlier = self.marks(before).keys() - self.marks(self.results).keys()
+        return replace(with_history(self, [before, self.results]), earlier=frozenset(earlier))
 
     def marks(self, results: Iterable[Result]) -> Counter[Mark]:
         return Counter(map(self.mark, results))
@@ -174,7 +220,7 @@ def learn(
     if agree and not by_last_value:
         orders = [whole.sequences(results) for results in references]
         has_order = has_keys and may_have_order and all(each == orders[0] for each in orders)
-        return msgspec.structs.replace(whole, has_order=has_order)
+        return replace(whole, has_order=has_order)
     counts = sorted({len(results) for results in references})
     reasons = [f"it had {' and '.join(map(str, counts))} results"] if len(counts) > 1 else []
     if whole.varying:
@@ -185,6 +231,42 @@ def learn(
         "--settle 30s if results come late, --last-value TOPIC if they are totals, or --results"
         " TOPIC to compare only that topic",
     )
+
+
+def with_history(output: Output, history: Sequence[list[Result]]) -> Output:
+    """Learn how rows change. `history` has the results after more and more input. For an output
+    that is compared by last values, it may have all values that each key had."""
+    final = Counter(item for result in output.results for item in output.mark(result))
+    changing = {
+        field
+        for results in history
+        for field, _ in Counter(item for one in results for item in output.mark(one)) - final
+    }
+    output = replace(output, trends=dict.fromkeys(changing, 0))
+    if len({*map(output.row, output.results)}) < len(output.results):
+        return replace(output, trends={})
+    values: dict[object, list[Result]] = {}
+    for result in itertools.chain(*history, output.results):
+        values.setdefault(output.row(result), []).append(result)
+    pairs = [pair for own in values.values() for pair in itertools.pairwise(own)]
+    trends = {field: sum({_step(*pair, field) for pair in pairs}) for field in changing}
+    # A duplicate can bring a number back to an earlier value, but not a text.
+    texts = [field for field in changing if not any(_step(*pair, field) for pair in pairs)]
+    earlier = {
+        output.mark(result)
+        for own in values.values()
+        for result in own
+        if any(result.fields.get(field) != own[-1].fields.get(field) for field in texts)
+    }
+    return replace(output, trends=trends, earlier=frozenset(earlier))
+
+
+def _step(old: Result, new: Result, field: str) -> int:
+    """1 if the field is a number that has grown, -1 if it has shrunk, and otherwise 0."""
+    with contextlib.suppress(KeyError, ValueError):
+        before, after = (float(result.fields[field].strip("' ")) for result in (old, new))
+        return (after > before) - (after < before)
+    return 0
 
 
 def _aggregates(last: Output, references: Sequence[list[Result]]) -> bool:
@@ -271,13 +353,17 @@ def _compare_last_values(
 ) -> Iterator[tuple[Kind, str]]:
     by_key = _by_key(results)
     for wanted in output.results if demanded is None else _last_values(demanded):
-        if wanted.key not in by_key:
+        values = by_key.get(wanted.key, [])
+        if not values:
             yield Kind.LOST, wanted.text
-        # An input that was not acknowledged may count in the totals, or not.
-        elif demanded is None and output.mark(last := by_key[wanted.key][-1]) != output.mark(
-            wanted
-        ):
-            yield Kind.WRONG_TOTALS, output.contrast(last, "in place of", wanted)
+        elif output.mark(values[-1]) != output.mark(wanted):
+            contrast = output.contrast(values[-1], "in place of", wanted)
+            # If the right total was written, and an older one after it, no input was skipped.
+            was_reached = output.mark(wanted) in output.marks(values)
+            if not was_reached and output.is_behind(values[-1], wanted):
+                yield Kind.LOST, contrast
+            elif demanded is None:  # An input that is not demanded may count in a total, or not.
+                yield Kind.WRONG_TOTALS, contrast
 
 
 def _compare_records(
@@ -286,20 +372,26 @@ def _compare_records(
     known = output.marks(output.results)
     missing = _beyond(output, output.results if demanded is None else demanded, results)
     surplus = _beyond(output, results, output.results)
-    has_keys = "key" in output.stable
-    new: dict[str | None, list[Result]] = {}
+    new: dict[object, list[Result]] = {}
     for result in reversed(surplus):
         if output.mark(result) not in known:
-            new.setdefault(result.key if has_keys else None, []).append(result)
-    # A new value in place of a missing one with the same key is a wrong value, and no loss.
+            new.setdefault(output.row(result), []).append(result)
+    rows = {*map(output.row, results)} if output.trends else ()
+    # A new value in place of a missing one with the same key is a wrong value, and no loss, unless
+    # it is behind.
     for wanted in missing:
-        if others := new.get(wanted.key if has_keys else None):
-            yield Kind.WRONG_TOTALS, output.contrast(others.pop(), "in place of", wanted)
-        else:
+        if others := new.get(output.row(wanted)):
+            contrast = output.contrast(other := others.pop(), "in place of", wanted)
+            if output.is_behind(other, wanted):
+                yield Kind.LOST, contrast
+            elif demanded is None or not output.trends:
+                yield Kind.WRONG_TOTALS, contrast
+        elif output.row(wanted) not in rows:  # Otherwise, it has input that is not demanded.
             yield Kind.LOST, wanted.text
     repeated = [result for result in surplus if output.mark(result) in known]
     for result in [*repeated, *(result for others in new.values() for result in others)]:
-        yield Kind.DUPLICATES, result.text
+        # A row that the input should have deleted shows a loss.
+        yield Kind.LOST if output.mark(result) in output.earlier else Kind.DUPLICATES, result.text
     if output.has_order and demanded is None and _has_keys(results):
         changed = {result.key for result in missing} | new.keys()
         by_key = _by_key(results)

@@ -7,7 +7,7 @@ import itertools
 import os
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -22,9 +22,9 @@ from kcluster.processes.programs import Programs
 from kcluster.supervisor_client.find import data_home
 from kcluster.tools.chaos.scenarios.program import environment_of
 from kcluster.tools.trials.causes import Usage
-from kcluster.tools.trials.feeders import CommandFeeder, Item, TopicFeeder
+from kcluster.tools.trials.feeders import NOT_FETCHED, CommandFeeder, Item, TopicFeeder
 from kcluster.tools.trials.instance import Instance
-from kcluster.tools.trials.plan import InputFile, Plan
+from kcluster.tools.trials.plan import InputFile, Line, Plan
 from kcluster.tools.trials.report import Step
 from kcluster.tools.trials.results import Result
 from kcluster.tools.trials.schemas import Schemas
@@ -32,7 +32,13 @@ from kcluster.tools.trials.schemas import Schemas
 STATE: Final = "the state"
 """The name of the output that the command of `--state` prints."""
 
-POLL_S: Final = 0.15
+POLL_S, SLOW_POLL_S = 0.15, 0.8
+"""How often the brokers are asked; less often when the program has been quiet for SLOW_AFTER_S."""
+SLOW_AFTER_S: Final = 6
+QUIET_S: Final = 0.3
+"""The shortest time without a write or a commit after which a portion counts as processed."""
+UNREAD_S: Final = 15.0
+"""A program that assigns its partitions itself has this long between its first and its last one."""
 CLIENTS_S: Final = 1.0
 """How often the clients are listed, except while the program starts."""
 
@@ -41,6 +47,20 @@ CONFIG: Final = {
     "log.retention.ms": -1,  # The input may have old timestamps.
     "replica.lag.time.max.ms": 600_000,  # The trial `leader` needs its follower in the ISR.
 }
+
+EXIT_HINTS: Final = {
+    0: "run the program in the foreground; a job has to read its input before it exits with 0",
+    126: "make the file executable: 126 says that a shell could not run a command",
+    127: "check the name and PATH: 127 says that a shell did not find a command",
+}
+"""What to try, by the exit code of a program that does not work without faults."""
+OTHER_EXIT_HINT: Final = (
+    "kcluster run -- PROGRAM shows all its output; --topic NAME creates a topic that it needs"
+)
+
+INNER_WORDS: Final = ("changelog", "repartition", "subscription-re")
+"""Kafka Streams and Quix Streams have one of these in either case, and the id of their group, in
+the names of topics that they keep for themselves."""
 
 _numbers = itertools.count(1)
 
@@ -51,6 +71,9 @@ class Stopped(KclusterError):
 
 class ProgramEnded(Unhealthy):
     """The program has ended without a fault."""
+
+    is_success = False
+    """Whether its exit code was 0, as that of a batch job is."""
 
 
 class Setup(msgspec.Struct):
@@ -68,6 +91,24 @@ class Setup(msgspec.Struct):
     """How long the program takes to commit, as the references have shown."""
     first_state: list[Result] | None = None
     """What the command of `--state` prints before any input."""
+    is_job: bool = False
+    """Whether the program exits when it has read its input. It then runs once for each portion."""
+    commits: bool = True
+    """False if the program commits no offsets, as the references have shown."""
+
+    @property
+    def records(self) -> int:
+        return sum(len(file.records) for file in self.inputs)
+
+    def portion(self, begin: float, end: float) -> list[Line]:
+        """A part of each input file, from the share `begin` of its records to the share `end`."""
+        return [
+            (file.topic, record.number)
+            for file in self.inputs
+            for record in file.records[
+                round(begin * len(file.records)) : round(end * len(file.records))
+            ]
+        ]
 
 
 class Run:
@@ -81,38 +122,43 @@ class Run:
         self.usages: set[Usage] = set()
         self.exits = 0
         self.ends: dict[TopicPartition, int] = {}
-        """The high watermarks of all topics but the internal ones and the input."""
+        """The high watermarks of all topics but the internal ones, without the input records."""
         self.is_starting = False
         """Whether the run has one of `Setup.starts`."""
         self._begun_s = self._changed_s = self._confirmed_s = self._listed_s = time.monotonic()
         self._position: object = None
+        self._started_at: object = None
+        """The position at which the program was last started."""
         self._names: set[str] = set()
         """The client ids and assignors that the program has used."""
         self.schemas = Schemas(cluster)
         for file in setup.lookups:
             TopicFeeder(cluster, [file], setup.begun_ms).send(self.schemas.encoded(file))
-        self._items = [self.schemas.encoded(file) for file in setup.inputs]
+        self._items = {
+            (topic, record.number): (topic, record)
+            for file in setup.inputs
+            for topic, record in self.schemas.encoded(file)
+        }
         self.add_instance()
         self.feeder: TopicFeeder | CommandFeeder = (
             CommandFeeder(self.plan, self.instance)
             if self.plan.feed
             else TopicFeeder(cluster, setup.inputs, setup.begun_ms)
         )
+        self.feeder.expects_commits &= setup.commits
 
     def note(self, text: str) -> None:
         self.steps.append(Step(round(time.monotonic() - self._begun_s, 1), text))
 
-    def portion(self, begin: float, end: float) -> list[Item]:
-        """A part of each input file, from the share `begin` of its records to the share `end`."""
-        return [
-            item
-            for items in self._items
-            for item in items[round(begin * len(items)) : round(end * len(items))]
-        ]
+    def encoded(self, lines: Iterable[Line]) -> list[Item]:
+        return [self._items[line] for line in lines]
 
     def send(self, items: Sequence[Item], *, is_last: bool = False) -> None:
         """`is_last`: the fault is over."""
+        was_idle = self.is_idle
         self.feeder.send(items, is_last=is_last)
+        if was_idle or (self.setup.is_job and not self.instance.is_started):
+            self._run_again()
         self._changed_s = self._confirmed_s = time.monotonic()
         self.note(f"the program is given {counted(len(items), 'record')}")
 
@@ -134,23 +180,42 @@ class Run:
         why it does not read; empty if it does."""
         if isinstance(self.feeder, CommandFeeder):
             self.feeder.is_starting = True
+        self._started_at = self.feeder.position
         self.instance.start(self.plan.program)
         return self.await_reading(or_else)
 
+    def _run_again(self) -> None:
+        """Start a program that has done its work, as a scheduler would."""
+        self.instance.kill()
+        self.release()
+        self._started_at = self.feeder.position
+        self.instance.start(self.plan.program)
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether the program has exited with 0 after it had confirmed its input."""
+        has_succeeded = self.instance.exit_code == 0 and not self.plan.feed
+        return has_succeeded and self.feeder.is_nearly_confirmed
+
     def await_reading(self, or_else: Callable[[], object] = bool) -> str:
-        why = "it has ended"
+        why, changed_s = "it has ended", time.monotonic()
 
         def is_over() -> bool:
-            nonlocal why
-            why = self.feeder.why_not_ready(self.cluster.clients())
-            return not why or bool(or_else())
+            nonlocal why, changed_s
+            old_why, why = why, self.feeder.why_not_ready(self.cluster.clients())
+            if why != old_why:
+                changed_s = time.monotonic()
+            reads_a_part = why.startswith(NOT_FETCHED) and not self.feeder.has_group
+            is_hopeless = reads_a_part and time.monotonic() - changed_s > UNREAD_S
+            return not why or is_hopeless or self.is_idle or bool(or_else())
 
         self.wait(is_over)
         return why
 
     def begin(self) -> None:
-        """Start the program for the first time. Raises Unhealthy unless it reads."""
-        self.started(self.start())
+        """Start the program for the first time. Raises Unhealthy unless it reads. A job starts
+        when it has input."""
+        self.started("" if self.setup.is_job else self.start())
 
     def started(self, why_not: str) -> None:
         """End the first start, with the result of `start`."""
@@ -168,10 +233,15 @@ class Run:
         """The error for a program that does not do its work without a fault."""
         output = "\n".join(["it printed:", *lines]) if (lines := self.instance.output()) else ""
         if (code := self.instance.exit_code) is not None:
-            hint = "--topic NAME, if the program needs a topic that it does not create"
-            return ProgramEnded(
-                f"the program ended with exit code {code} without a fault", output, hint
-            )
+            error = ProgramEnded(
+                f"the program ended with exit code {code} without a fault", output,
+                EXIT_HINTS.get(code, OTHER_EXIT_HINT),
+            )  # fmt: skip
+            error.is_success = code == 0
+            return error
+        if what.startswith(NOT_FETCHED) and not self.feeder.has_group:
+            why = "it assigns its partitions itself, and has to read all of them"
+            return Unhealthy(what, why, "--topic NAME:1, if it reads only the first partition")
         hint = (
             "--timeout 5m if it is slow, or --env NAME if it has another variable for the address"
         )
@@ -203,6 +273,7 @@ class Run:
         self.refresh()
         self.note(f"the program starts again; confirmed: {self.feeder.position_text}")
         self.start()
+        self._changed_s = time.monotonic()
 
     # --- waiting --------------------------------------------------------------------------
 
@@ -211,24 +282,32 @@ class Run:
         `seconds`. By default, that is when the program has confirmed nothing for the timeout."""
         begun_s = time.monotonic()
         while True:
-            has_ended = self.instance.exit_code is not None
+            exit_code = self.instance.exit_code
             self.refresh()
+            has_more = not self.feeder.is_confirmed and self.feeder.position != self._started_at
+            if self.setup.is_job and exit_code == 0 and has_more:
+                self._run_again()  # A job may take a limited number of records in each run.
+                continue
             if is_over():
                 return True
-            stalled_s = max(begun_s, self._confirmed_s) + self.plan.timeout + self.setup.commit_s
+            has_ended = exit_code is not None and not self.is_idle
+            stalled_s = max(begun_s, self._confirmed_s) + self.stall_limit_s
             deadline_s = stalled_s if seconds is None else begun_s + seconds
             if has_ended or time.monotonic() > deadline_s:
                 return False
-            if self.setup.stops.wait(POLL_S):
+            if self.setup.stops.wait(POLL_S if self.quiet_s < SLOW_AFTER_S else SLOW_POLL_S):
                 raise Stopped
+
+    @property
+    def stall_limit_s(self) -> float:
+        return self.plan.timeout + self.setup.commit_s
 
     def refresh(self) -> None:
         """Read what the program has written and confirmed."""
         admin, now_s = self.cluster.own_admin, time.monotonic()
-        given = {file.topic for file in (*self.setup.inputs, *self.setup.lookups)}
         try:
             self.feeder.refresh()
-            topics = [topic for topic in admin.topics() if topic.name not in given]
+            topics = [topic for topic in admin.topics() if topic.name not in self.plan.lookups]
             offsets = admin.offsets(
                 TopicPartition(topic.name, each.index)
                 for topic in topics
@@ -237,7 +316,8 @@ class Run:
         except ApiError:  # a leader is being elected
             self._changed_s = now_s
             return
-        ends = {tp: each.offset for tp, each in offsets.items()}
+        given = self.feeder.offsets
+        ends = {tp: max(one.offset - len(given.get(tp, ())), 0) for tp, one in offsets.items()}
         watched = self.plan.outputs or {tp.topic for tp in ends}
         if any(end != self.ends.get(tp, 0) for tp, end in ends.items() if tp.topic in watched):
             self._changed_s = now_s
@@ -252,13 +332,27 @@ class Run:
             self._names |= {group.protocol for group in self.feeder.groups}
             self.usages |= {Usage.of(each, self._names) for each in connections}
 
+    def writers(self, topic: str) -> set[str]:
+        """The client ids with which the program has written to a topic."""
+        connections = self.cluster.producer_connections().values()
+        return {connection.client_id for connection in connections if topic in connection.writes_to}
+
+    def is_inner(self, topic: str) -> bool:
+        """Whether a library keeps this topic for itself, so that it has no results."""
+        has_word = any(word in topic.lower() for word in INNER_WORDS)
+        has_group = any(group.group in topic for group in self.feeder.groups)
+        return topic == "_schemas" or (has_word and has_group)
+
     @property
     def quiet_s(self) -> float:
         """For how long nothing was written or confirmed."""
         return time.monotonic() - self._changed_s
 
     def is_done(self, quiet_s: float) -> bool:
-        """Whether the program has confirmed its input, and has been quiet for this time since."""
+        """Whether the program has confirmed its input, and has been quiet for this time since. A
+        service has to be running, and a job has to have exited."""
+        if not self.is_idle and (self.setup.is_job or self.instance.exit_code is not None):
+            return False
         if self.feeder.is_confirmed:
             return self.quiet_s >= quiet_s
         next_commit_s = self.setup.commit_s + self.plan.settle
@@ -273,19 +367,26 @@ class Run:
             return [Result.of(0, None, line, {}) for line in text.splitlines() if line.strip()]
         if not any(tp.topic == output for tp in self.ends):
             return []
-        name = self.cluster.name
+        name, given = self.cluster.name, self.feeder.offsets
         with Consumer(cluster=name, topics=output, isolation_level="read_committed") as consumer:
-            return [self.schemas.result(record) for record in consumer.read_to_end()]
+            return [
+                self.schemas.result(record)
+                for record in consumer.read_to_end()
+                if record.offset not in given.get(TopicPartition(output, record.partition), ())
+            ]
+
+    def results_so_far(self, output: str) -> list[Result]:
+        try:
+            return self.results(output)
+        except Unhealthy:  # The program may create its tables with its first result.
+            return []
 
     def check_first_state(self) -> None:
         """Raises Unhealthy when the state has results of another run. A program that loses records
         would pass with them."""
         if not self.plan.state:
             return
-        try:
-            state = self.results(STATE)
-        except Unhealthy:  # The program may create its tables with the first record.
-            state = []
+        state = self.results_so_far(STATE)
         if self.setup.first_state is None:
             self.setup.first_state = state
         if len(state) != len(self.setup.first_state):

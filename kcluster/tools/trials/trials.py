@@ -1,139 +1,38 @@
 """The trials. Each provokes one classic failure at the worst moment.
 
-The input comes in three portions: one before the fault, one under it, and one after the repair. A
-fault is set before its records exist, and each next step waits for what the brokers see. So the
-outcome does not depend on how fast the program or the machine is.
-
-A function here returns when the fault is over. `engine.py` gives the program the rest of the input,
-restarts it when it ends, and compares its results.
+A function here returns when the fault is over. `engine.py` then gives the program the rest of the
+input. All that other modules know of a trial is in its row of `TRIALS`.
 """
 
 from __future__ import annotations
 
 import contextlib
+import enum
 import signal
-from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Final
+from collections.abc import Callable, Collection
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
 from kcluster.basics.model import TopicPartition, counted
-from kcluster.cluster.faults import BegunFault
-from kcluster.errors import KclusterError
 from kcluster.observe.files.jsonl import Input
-from kcluster.tools.trials.feeders import Item, TopicFeeder
+from kcluster.tools.trials import causes
+from kcluster.tools.trials.feeders import TopicFeeder
 from kcluster.tools.trials.reference import Reference
 from kcluster.tools.trials.results import Kind
-from kcluster.tools.trials.run import Run, Setup
-
-FAULT_BEGINS, FAULT_ENDS = 0.2, 0.8
-"""The part of the input that comes under the fault, as shares of its records."""
-
-COMMITS: Final = ("OffsetCommit", "TxnOffsetCommit")
-ACKNOWLEDGEMENTS: Final = ("ShareAcknowledge", "ShareFetch")
-"""A member of a share group also acknowledges records with its next fetch (KIP-932)."""
+from kcluster.tools.trials.run import QUIET_S, STATE, Setup
+from kcluster.tools.trials.stage import COMMITS, NotApplicable, NotProvoked, Stage, hits
 
 UNTIL_HEALED_S: Final = 3600
 """A delay that ends with its fault."""
 
-QUIET_S: Final = 0.3
 OVERTAKE_S, OVERTAKE_PORTIONS = 2, 12
 
 TOPICS_MAX: Final = 5
 """A trial is repeated for at most this many output topics."""
 
 GARBAGE: Final = Input(0, b"this is not JSON \xff", b"kcluster-garbage")
-
-
-class NotProvoked(KclusterError):
-    """The failure did not happen. The message says why."""
-
-
-class NotApplicable(KclusterError):
-    """The failure cannot happen to this program. The message says why."""
-
-
-class Stage(msgspec.Struct):
-    """A run, with what its trial knows of the program."""
-
-    run: Run
-    reference: Reference
-    topic: str
-    """The output topic whose writes fail; empty for the one with the most results."""
-    is_second_try: bool
-    """The first try did not provoke the failure. Faults then strike all partitions of the topic,
-    because results without a key go to any partition."""
-    rest: float = FAULT_ENDS
-    """From which share on the input is still to be sent when the trial returns."""
-
-    @property
-    def middle(self) -> list[Item]:
-        return self.run.portion(FAULT_BEGINS, FAULT_ENDS)
-
-    @property
-    def commit_limit_s(self) -> float:
-        """A program that has not committed in this time does not commit under the fault."""
-        return 1.3 * self.run.setup.commit_s + 3
-
-    @property
-    def partition(self) -> TopicPartition:
-        return self.reference.busiest(self.topic or self.reference.topics[0])
-
-    @property
-    def place(self) -> str:
-        return self.partition.topic if self.is_second_try else str(self.partition)
-
-    def begin(self) -> None:
-        """Start the program, and let it process and commit the first portion."""
-        run = self.run
-        run.begin()
-        run.check_first_state()
-        run.send(run.portion(0, FAULT_BEGINS))
-        if not run.wait(lambda: run.feeder.is_nearly_confirmed and run.quiet_s >= QUIET_S):
-            raise run.failure(f"the program has confirmed only {run.feeder.position_text}")
-        run.note(f"confirmed: {run.feeder.position_text}")
-
-    def one_write(self, **effect: Any) -> contextlib.AbstractContextManager[list[BegunFault]]:
-        """A fault of the Produce requests for the busiest partition of the topic."""
-        topic, index = self.partition
-        place = {"topic": topic, "partition": None if self.is_second_try else index}
-        return self.faults([{"api": "Produce", **place, **effect}])
-
-    def writes(self, **effect: Any) -> contextlib.AbstractContextManager[list[BegunFault]]:
-        topics = self.reference.topics
-        return self.faults({"api": "Produce", "topic": topic, **effect} for topic in topics)
-
-    def commits(self, **effect: Any) -> contextlib.AbstractContextManager[list[BegunFault]]:
-        apis = ACKNOWLEDGEMENTS if self.reference.first.is_share_group else COMMITS
-        return self.faults({"api": api, **effect} for api in apis)
-
-    @contextlib.contextmanager
-    def faults(self, wanted: Iterable[dict[str, Any]]) -> Iterator[list[BegunFault]]:
-        with contextlib.ExitStack() as stack:
-            yield [stack.enter_context(self.run.cluster.fault.request(**each)) for each in wanted]
-
-    def provoke(self, is_provoked: Callable[[], object], missing: str) -> None:
-        """Wait until the program has met the fault. Raises NotProvoked if it is done first."""
-        run = self.run
-        run.wait(lambda: is_provoked() or run.is_done(run.plan.settle))
-        if not is_provoked():
-            raise NotProvoked(missing)
-
-    def await_write(self, faults: list[BegunFault]) -> None:
-        self.provoke(lambda: _struck(faults), f"the program wrote nothing to {self.place} in time")
-
-    def await_commit(self, faults: list[BegunFault]) -> None:
-        self.provoke(lambda: _struck(faults), "the program did not commit in time")
-
-
-def _struck(faults: list[BegunFault]) -> bool:
-    return any(fault.struck for fault in faults)
-
-
-def _feeder(run: Run) -> TopicFeeder:
-    assert isinstance(run.feeder, TopicFeeder), "this trial needs an input topic"
-    return run.feeder
 
 
 # --- the program is killed ------------------------------------------------------------------
@@ -143,7 +42,7 @@ def hold_one(stage: Stage) -> None:
     """Does the program confirm input whose results are not stored yet?"""
     run = stage.run
     stage.begin()
-    if stage.reference.topics:
+    if stage.has_topic:
         with stage.one_write(no_answer=True) as faults:
             run.send(stage.middle)
             stage.await_write(faults)
@@ -179,7 +78,7 @@ def no_commit(stage: Stage) -> None:
                 ),
                 "the program wrote no result before its commit",
             )
-            run.wait(lambda: _struck(commits), stage.commit_limit_s)
+            run.wait(lambda: hits(commits), stage.commit_limit_s)
         else:
             commits = stack.enter_context(stage.commits(no_answer=True))
             run.send(stage.middle)
@@ -193,17 +92,19 @@ def first_commit(stage: Stage) -> None:
     """Does a program that has never committed begin at the end of the log?"""
     run = stage.run
     with stage.faults({"api": api, "delay": UNTIL_HEALED_S} for api in COMMITS) as commits:
-        why_not = run.start(or_else=lambda: _struck(commits))
+        why_not = run.start(or_else=lambda: hits(commits))
         if not why_not:
             run.instance.kill()
             run.release()
-    if why_not and run.instance.exit_code is None and _struck(commits):
+    if why_not and run.instance.exit_code is None and hits(commits):
         why_not = run.await_reading()  # It commits its position before it reads, as Spring does.
     run.started(why_not)
     run.check_first_state()
     run.kill()
-    run.send(run.portion(0, FAULT_ENDS))
+    run.send(run.encoded(stage.portions.before) + stage.middle)
     run.restart()
+    if not stage.rest:
+        run.feeder.expects_commits = False  # It has nothing to commit if it begins at the end.
 
 
 def zombie(stage: Stage) -> None:
@@ -227,8 +128,8 @@ def zombie(stage: Stage) -> None:
         if run.instance.exit_code is not None:
             raise NotApplicable("a second instance ends when it is started beside the first")
         raise NotProvoked(f"a second instance did not take over: {why_not}")
-    run.send(run.portion(FAULT_ENDS, 1))
-    stage.rest = 1
+    run.send(stage.rest)
+    stage.is_rest_sent = True
     run.wait(lambda: run.is_done(QUIET_S))
     run.note(f"a second instance has confirmed {run.feeder.position_text}; the first one goes on")
     old.signal(signal.SIGCONT)
@@ -241,10 +142,13 @@ def zombie(stage: Stage) -> None:
 def refuse(stage: Stage) -> None:
     """Does the program notice that a write has failed for good?"""
     stage.begin()
-    with stage.one_write(error="TOPIC_AUTHORIZATION_FAILED", times=1) as faults:
+    with stage.one_write(error="TOPIC_AUTHORIZATION_FAILED") as faults:
         stage.run.send(stage.middle)
         stage.await_write(faults)
-    stage.run.note(f"one write to {stage.place} is refused with TOPIC_AUTHORIZATION_FAILED")
+        stage.run.note(f"writes to {stage.place} are refused with TOPIC_AUTHORIZATION_FAILED")
+        stage.outlast_retries(faults)
+        refused = counted(hits(faults), "request")
+    stage.run.note(f"the refusal ends after {refused}; confirmed: {stage.run.feeder.position_text}")
 
 
 def lost_answer(stage: Stage) -> None:
@@ -269,7 +173,7 @@ def overtake(stage: Stage) -> None:
             run.feeder.send(items[begin : begin + size])
             run.wait(bool, OVERTAKE_S / OVERTAKE_PORTIONS / 2)
         stage.await_write(faults)
-        run.wait(lambda: not faults[0].is_active)
+        run.wait(lambda: not any(fault.struck and fault.is_active for fault in faults))
     run.note(f"one write to {stage.place} waited {OVERTAKE_S} s, and got NOT_LEADER_OR_FOLLOWER")
 
 
@@ -283,7 +187,7 @@ def leader(stage: Stage) -> None:
     old = cluster.wait_for_leader(partitions[index])
     # The new broker has no other replicas, so the cut link holds up nothing else.
     follower = cluster.add_broker()
-    moved = partitions if stage.is_second_try else [partitions[index]]
+    moved = partitions if stage.fails_all_partitions else [partitions[index]]
     cluster.reassign(assignment={tp: [old, follower] for tp in moved})
 
     def ahead() -> int:
@@ -311,101 +215,173 @@ def garbage(stage: Stage) -> None:
     stage.begin()
     topic, example = items[half := len(items) // 2]
     malformed = GARBAGE._replace(key=example.key and GARBAGE.key)
+    if stage.portions.is_single:  # The same key puts both records into one batch.
+        malformed = example._replace(value=GARBAGE.value)
     stage.run.send([*items[:half], (topic, malformed), *items[half:]])
     stage.run.note(f"one of them, in {topic}, has a value that is not JSON and has no schema")
 
 
 def aborted(stage: Stage) -> None:
-    """Does the program process records of an aborted transaction?"""
+    """Does the program process records of an aborted transaction? These are never committed."""
+    run, feeder = stage.run, stage.run.feeder
+    assert isinstance(feeder, TopicFeeder)
+
+    def send_aborted() -> None:
+        feeder.send_aborted(stage.middle)
+        run.note(f"a transaction writes {counted(len(stage.middle), 'record')}, and is aborted")
+
     stage.begin()
-    _feeder(stage.run).send_aborted(stage.middle)
-    stage.run.note(f"a transaction writes {counted(len(stage.middle), 'record')}, and is aborted")
-    stage.run.send(stage.middle)
+    send_aborted()
+    run.send(stage.rest)
+    stage.is_rest_sent = True
+    if stage.reference.covering and run.wait(lambda: run.is_done(QUIET_S)):
+        # The committed records have overwritten what the aborted ones did. Now nothing follows, and
+        # so only a program that reads the aborted records has something to commit.
+        send_aborted()
+        run.send([])
+        is_uncommitted = any(usage.isolation_level == "read_uncommitted" for usage in run.usages)
+        run.wait(lambda: feeder.has_read_all, None if is_uncommitted else stage.commit_limit_s)
 
 
 # --- the table ------------------------------------------------------------------------------
 
 
+class Need(enum.Enum):
+    """What a trial needs of a program. The value says why it does not apply to other programs."""
+
+    INPUT_TOPIC = "the program reads no topic"
+    OUTPUT_TOPIC = "the program writes no topic"
+    OTHER_TOPIC = "the fault would also stop the input, to which the program writes"
+    JSON = "the input is not JSON, so any value may be valid"
+    SERVICE = "the program is a job, which runs only while it has input"
+    GROUP = "the program assigns its partitions itself, so no other instance takes them over"
+
+
 class Trial(msgspec.Struct, frozen=True):
+    """A row of the table of trials, or one run of it."""
+
     name: str
     about: str
     provoke: Callable[[Stage], None]
     finds: Kind | None
     """If another trial finds this, the verdict does not need this one. None if it always does."""
-    needs_input_topic: bool = False
-    needs_output_topic: bool = False
-    topic: str = ""
-    """Which of several output topics this run of the trial is for."""
+    needs: Collection[Need] = ()
+    is_safe: Callable[[causes.Usage], bool] = lambda usage: False
+    """If this is true of all clients, the verdict does not need the trial either."""
+    fails_output: bool = False
+    """Whether the trial looks for lost writes. It runs once for each output, because a program may
+    wait for its writes to one output, and not for those to another."""
+    can_skip_input: bool = False
+    """Whether the program can pass over input under the fault. Only then is a total that is too low
+    a loss, and not the work of a zombie or of a duplicate with a negative amount."""
+    has_single_run: bool = False
+    """Whether the trial also runs with a single record, if other records could hide its loss."""
+    has_malformed_record: bool = False
+    """Whether the input has a malformed record, which may have a result of its own."""
+    surplus: Kind | None = None
+    """If set, the records under the fault are never committed, and their results are this."""
+    cause_of_loss: causes.Cause = causes.IGNORED_ERROR
+    losing_acks: Collection[int] = (0,)
+    """With these values of `acks`, the producer itself is the cause of a loss."""
+    findings_of_resending: Collection[Kind] = (Kind.REORDERED,)
+    """The findings that a producer without idempotence causes when it sends a batch again."""
 
-    def for_each_topic(self, reference: Reference) -> list[Trial]:
-        """A program may wait for its writes to one topic, and not for those to another. So the
-        trials that find lost writes run once for each topic."""
-        if self.provoke not in (hold_one, refuse, leader) or len(reference.topics) < 2:
-            return [self]
-        return [replace(self, topic=topic) for topic in reference.topics[:TOPICS_MAX]]
+    output: str = ""
+    """Which of several outputs this run is for."""
+    is_single: bool = False
+    """Whether this is the run with a single record under the fault."""
+
+    def runs(self, reference: Reference) -> list[Trial]:
+        """The runs of which the trial consists for this program."""
+        names = reference.topics[:TOPICS_MAX]
+        if Need.OUTPUT_TOPIC not in self.needs and STATE in reference.first.results:
+            names.append(STATE)
+        is_repeated = self.fails_output and len(names) > 1
+        return [
+            replace(run, is_single=is_single)
+            for run in ([replace(self, output=name) for name in names] if is_repeated else [self])
+            for is_single in (False, True)
+            if not is_single
+            or (self.has_single_run and reference.covering & run.watched(reference))
+        ]
+
+    def watched(self, reference: Reference) -> set[str]:
+        """The outputs in which this run has to be able to show a loss."""
+        if self.fails_output:
+            return {self.output or reference.main_output}
+        return {output.name for output in reference.outputs}
 
     def check_applies(self, setup: Setup, reference: Reference) -> None:
         """Raises NotApplicable."""
-        if self.needs_input_topic and setup.plan.feed:
-            raise NotApplicable("the program reads no topic")
-        if (self.needs_output_topic or setup.plan.feed) and not reference.topics:
-            raise NotApplicable("the program writes no topic")
-        if self.provoke is garbage and not all(file.is_json for file in setup.inputs):
-            raise NotApplicable("the input is not JSON, so any value may be valid")
+        plan, output = setup.plan, self.output or reference.main_output
+        is_met = {
+            Need.INPUT_TOPIC: not plan.feed,
+            Need.OUTPUT_TOPIC: output != STATE,
+            Need.OTHER_TOPIC: output not in plan.inputs,
+            Need.JSON: all(file.is_json for file in setup.inputs),
+            Need.SERVICE: not setup.is_job,
+            Need.GROUP: reference.first.has_group,
+        }
+        # Without a topic, only a commit shows when the program stores its results.
+        has_no_commits = plan.feed or not setup.commits
+        for need in (*self.needs, *([Need.OUTPUT_TOPIC] if has_no_commits else [])):
+            if not is_met[need]:
+                raise NotApplicable(need.value)
 
+
+RESENT: Final = (Kind.DUPLICATES, Kind.WRONG_TOTALS, Kind.REORDERED, Kind.STALE)
 
 TRIALS: Final = {
     trial.name: trial
     for trial in (
-        Trial("hold-one", "killed while one write waits", hold_one, None),
         Trial(
-            "no-commit", "killed between write and commit", no_commit, None, needs_input_topic=True
-        ),
-        Trial("refuse", "one write fails for good", refuse, Kind.LOST, needs_output_topic=True),
-        Trial(
-            "garbage", "one record is malformed", garbage, Kind.CRASH_LOOP, needs_input_topic=True
+            "hold-one", "killed while one write waits", hold_one, None,
+            fails_output=True, can_skip_input=True, has_single_run=True,
+            cause_of_loss=causes.EARLY_COMMIT,
         ),
         Trial(
-            "aborted",
-            "the input has an aborted transaction",
-            aborted,
-            Kind.ABORTED,
-            needs_input_topic=True,
+            "no-commit", "killed between write and commit", no_commit, None, [Need.INPUT_TOPIC],
+            cause_of_loss=causes.EARLY_COMMIT,
+        ),
+        # A producer does not send a batch again after this error.
+        Trial(
+            "refuse", "one write fails for good", refuse, Kind.LOST, [Need.OUTPUT_TOPIC],
+            fails_output=True, can_skip_input=True, has_single_run=True, findings_of_resending=(),
         ),
         Trial(
-            "leader",
-            "a leader dies ahead of its follower",
-            leader,
-            Kind.LOST,
-            needs_output_topic=True,
+            "garbage", "one record is malformed", garbage, Kind.CRASH_LOOP,
+            [Need.INPUT_TOPIC, Need.JSON],
+            can_skip_input=True, has_single_run=True, has_malformed_record=True,
+            cause_of_loss=causes.TAKES_OTHERS, losing_acks=(),
         ),
         Trial(
-            "overtake",
-            "one write is late and fails once",
-            overtake,
-            Kind.REORDERED,
-            needs_output_topic=True,
+            "aborted", "the input has an aborted transaction", aborted, Kind.ABORTED,
+            [Need.INPUT_TOPIC],
+            is_safe=lambda usage: usage.isolation_level != "read_uncommitted", surplus=Kind.ABORTED,
         ),
         Trial(
-            "lost-answer",
-            "one response is lost",
-            lost_answer,
-            Kind.DUPLICATES,
-            needs_output_topic=True,
+            "leader", "a leader dies ahead of its follower", leader, Kind.LOST,
+            [Need.OUTPUT_TOPIC, Need.OTHER_TOPIC],
+            is_safe=lambda usage: usage.acks in (None, -1),
+            fails_output=True, can_skip_input=True, has_single_run=True, losing_acks=(0, 1),
+            findings_of_resending=RESENT,
         ),
         Trial(
-            "zombie",
-            "replaced while it stands still",
-            zombie,
-            Kind.DUPLICATES,
-            needs_input_topic=True,
+            "overtake", "one write is late and fails once", overtake, Kind.REORDERED,
+            [Need.OUTPUT_TOPIC, Need.SERVICE], findings_of_resending=RESENT,
         ),
         Trial(
-            "first-commit",
-            "killed before its first commit",
-            first_commit,
-            Kind.LOST,
-            needs_input_topic=True,
+            "lost-answer", "one response is lost", lost_answer, Kind.DUPLICATES,
+            [Need.OUTPUT_TOPIC], findings_of_resending=RESENT,
+        ),
+        Trial(
+            "zombie", "replaced while it stands still", zombie, Kind.DUPLICATES,
+            [Need.INPUT_TOPIC, Need.SERVICE, Need.GROUP], cause_of_loss=causes.EARLY_COMMIT,
+        ),
+        Trial(
+            "first-commit", "killed before its first commit", first_commit, Kind.LOST,
+            [Need.INPUT_TOPIC, Need.SERVICE],
+            can_skip_input=True, cause_of_loss=causes.LATEST, losing_acks=(),
         ),
     )
-}
+}  # fmt: skip

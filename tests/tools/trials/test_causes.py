@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.tools.trials import causes
-from kcluster.tools.trials.results import Kind
+from kcluster.tools.trials import causes, verdict
+from kcluster.tools.trials.results import Difference, Kind
+from kcluster.tools.trials.trials import TRIALS
 from kcluster.wire.bus.monitoring import ClientConnection
 
 GO_READER = "app@host (github.com/segmentio/kafka-go)"
@@ -15,6 +16,10 @@ def writer(client_id: str = "", software: str = "", *, is_idempotent: bool) -> C
     return ClientConnection(
         1, "127.0.0.1", client_id, software, acks=-1, is_idempotent=is_idempotent
     )
+
+
+def cause_of(trial: str, kind: Kind, usage: causes.Usage) -> causes.Cause:
+    return verdict.cause_of(TRIALS[trial], Difference(kind, "out", 1, []), [usage], has_feed=False)
 
 
 @pytest.mark.parametrize(
@@ -47,10 +52,8 @@ def test_other_names_identify_only_a_library_that_sends_none(
 def test_idempotence_is_the_cure_of_a_wrong_order_only_where_the_producer_retries(
     trial: str, is_idempotent: bool, cause: causes.Cause
 ) -> None:
-    facts = causes.Facts(
-        [causes.Usage.of(writer(is_idempotent=is_idempotent))], False, False, False
-    )
-    assert causes.explain(trial, Kind.REORDERED, facts)[1] == cause.cure
+    usage = causes.Usage.of(writer(is_idempotent=is_idempotent))
+    assert cause_of(trial, Kind.REORDERED, usage) is cause
 
 
 @pytest.mark.parametrize(
@@ -59,7 +62,7 @@ def test_idempotence_is_the_cure_of_a_wrong_order_only_where_the_producer_retrie
 )
 def test_a_share_group_is_told_nothing_of_offsets_and_commits(trial: str, kind: Kind) -> None:
     usage = causes.Usage.of(writer(software="librdkafka", is_idempotent=True))
-    text = " ".join(causes.explain(trial, kind, causes.Facts([usage], False, True, False)))
+    text = " ".join(causes.explain(cause_of(trial, kind, usage), [usage], True))
     assert "acknowledg" in text
     assert "offset" not in text
     assert "commit" not in text

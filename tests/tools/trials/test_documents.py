@@ -11,7 +11,7 @@ import pytest
 import kcluster
 from kcluster.errors import Unhealthy, UsageError
 from kcluster.tools.trials.results import Difference, Kind, Result
-from kcluster.tools.trials.trials import NotProvoked
+from kcluster.tools.trials.stage import NotProvoked
 from tests.support.trials import COUNT, Scripted, results
 
 MARKUP = '<script>&"]]>'
@@ -53,7 +53,7 @@ def test_the_text_explains_what_fails_first_and_has_a_line_for_each_trial(app: S
     assert lines[begin + 4].startswith("cause offsets are committed while")
     assert lines[begin + 5].startswith("cure set enable.auto.commit=false")
     assert lines.index("warning from no-commit: duplicates: 1 in out") > begin
-    assert "".join(line[0] for line in lines[-11:-1]) == "✗!✓✓✓-?✓✓✓"
+    assert "".join(line[0] for line in lines[-14:-4]) == "✗!✓✓✓-?✓✓✓"
     assert lines[-1] == "at-least-once failed in hold-one: lost"
 
 
@@ -71,6 +71,17 @@ def test_the_text_says_what_was_not_compared(app: Scripted) -> None:
     assert "a duplicate can hide a loss" in printed
 
 
+@pytest.mark.parametrize("form", ["table", "junit", "html"])
+def test_the_verdict_says_what_it_covers(app: Scripted, form: str) -> None:
+    printed = app.command("-o", form)[1]
+    assert "covered: compared out; made the writes to out fail" in printed
+    assert "NOT covered: no database or other service was compared or made to fail" in printed
+    printed = app.command("-o", form, "--trial", "no-commit", "--results", "out")[1]
+    assert "made the writes" not in printed
+    assert "NOT covered: writes to out never failed; no database" in printed
+    assert "--results leaves out audit; --trial leaves out 9 trials" in printed
+
+
 def test_junit_has_a_case_for_each_trial(app: Scripted) -> None:
     with_each_outcome(app)
     code, printed, _ = app.command("-o", "junit")
@@ -79,6 +90,7 @@ def test_junit_has_a_case_for_each_trial(app: Scripted) -> None:
     assert (code, counts) == (11, ["11", "1", "1", "1"])
     assert {case.attrib["name"].partition(":")[0]: case[0].tag for case in suite if len(case)} == {
         "hold-one": "failure", "no-commit": "system-out", "leader": "skipped", "overtake": "error",
+        "there is a verdict": "system-out",
     }  # fmt: skip
     assert "enable.auto.commit=false" in suite.findtext("*/failure", "")
 

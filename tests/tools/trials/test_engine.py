@@ -9,13 +9,18 @@ import pytest
 
 import kcluster
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY, CheckFailed, InvalidInput, Unhealthy
-from kcluster.tools.trials.results import Difference, Kind
+from kcluster.tools.trials import engine
+from kcluster.tools.trials.plan import Plan
+from kcluster.tools.trials.reference import Observed
+from kcluster.tools.trials.results import Difference, Kind, Result
 from kcluster.tools.trials.run import ProgramEnded
-from kcluster.tools.trials.trials import TRIALS, NotProvoked
+from kcluster.tools.trials.stage import NotProvoked
+from kcluster.tools.trials.trials import TRIALS
 from tests.support.trials import COUNT, Scripted, results
 
 ALL = range(COUNT)
 MISSED = NotProvoked("the program wrote nothing in time")
+STUCK = Difference(Kind.STUCK, "", 0, [])
 
 FINDINGS: dict[Kind, tuple[str, list[int], dict[str, Any]]] = {
     Kind.LOST: ("hold-one", [*ALL[1:]], {}),
@@ -24,8 +29,8 @@ FINDINGS: dict[Kind, tuple[str, list[int], dict[str, Any]]] = {
     Kind.DUPLICATES: ("no-commit", [0, *ALL], {}),
     Kind.REORDERED: ("overtake", [4, 0, 1, 2, 3, *ALL[5:]], {}),
     Kind.STALE: ("zombie", [*ALL, 0], {}),
-    Kind.DEAD_LETTERS: ("refuse", [*ALL[2:]], {"diverted": 2}),
-    Kind.STUCK: ("refuse", [], {"unfinished": Difference(Kind.STUCK, "", 0, [])}),
+    Kind.DEAD_LETTERS: ("refuse", [*ALL[2:]], {"diverted": results(ALL[:2])}),
+    Kind.STUCK: ("refuse", [*ALL], {"stall": STUCK}),
     Kind.CRASH_LOOP: ("garbage", [], {"unfinished": Difference(Kind.CRASH_LOOP, "", 0, [])}),
 }
 """For each kind: a trial that finds it, the results that it leaves, and other fields of `Tried`."""
@@ -60,6 +65,8 @@ def test_each_expectation_is_broken_by_its_own_findings(app: Scripted, kind: Kin
         ((), kind is Kind.LOST),
         (("--expect", "exactly-once"), kind in exactly_once),
         (("--strict",), True),
+        (("--fail-on", kind), True),
+        (("--fail-on", "Stuck, stale"), kind in (Kind.LOST, Kind.STUCK, Kind.STALE)),
     ):
         trial = finds(app, kind)
         code, report = app.report(*options)
@@ -73,7 +80,7 @@ def test_each_expectation_is_broken_by_its_own_findings(app: Scripted, kind: Kin
 
 @pytest.mark.parametrize("name", TRIALS)
 def test_a_trial_that_was_not_provoked_never_passes(app: Scripted, name: str) -> None:
-    app.acks = 1
+    app.acks, app.isolation_level = 1, "read_uncommitted"
     app.raises(name, MISSED)
     code, printed, _ = app.command()
     assert code == EXIT_UNHEALTHY == 10
@@ -132,9 +139,76 @@ def test_a_trial_that_does_not_apply_is_not_run_and_is_no_verdict_alone(app: Scr
     assert app.command("--trial", "garbage")[0] == 10
 
 
-def test_nothing_has_held_if_the_results_of_no_trial_were_compared(app: Scripted) -> None:
-    app.leaves("hold-one", [], unfinished=Difference(Kind.STUCK, "", 0, []))
-    assert "held" not in app.command("--trial", "hold-one")[1]
+# --- trials that were not compared, or could not have shown a loss --------------------------
+
+
+@pytest.mark.parametrize("kind", [Kind.STUCK, Kind.CRASH_LOOP])
+@pytest.mark.parametrize("name", TRIALS)
+def test_only_the_malformed_record_may_keep_a_program_from_finishing(
+    app: Scripted, name: str, kind: Kind
+) -> None:
+    app.leaves(name, [], unfinished=Difference(kind, "", 0, []))
+    code, printed, _ = app.command()
+    assert code == (0 if name == "garbage" else 10)
+    assert f"in {name}, the program did not finish its work" in printed.splitlines()[-1]
+    assert "; not compared" in printed
+
+
+def test_a_program_that_was_restarted_after_a_stall_is_compared(app: Scripted) -> None:
+    app.leaves("refuse", results(ALL[1:]), stall=STUCK)
+    assert kinds(app.report()[1], "refuse") == {"lost": True, "stuck": False}
+
+
+def test_no_trial_passes_if_the_first_fifth_of_the_input_has_all_results(app: Scripted) -> None:
+    app.references = [results(ALL[:4])] * 3
+    code, report = app.report()
+    assert (code, {trial["outcome"] for trial in report["trials"]}) == (10, {"inconclusive"})
+    assert set(app.started) == {"reference"}
+
+
+@pytest.mark.parametrize("count", [5, 6, 11, 17, COUNT])
+def test_the_single_record_is_the_last_one_that_has_a_result(
+    app: Scripted, count: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Equal results need a run with a single record, because a duplicate could hide a loss."""
+    app.references, singles = [results([0] * count)] * 3, []
+
+    def run_trial(experiment, trial, portions, tried, **more):
+        singles.extend([portions.under] * portions.is_single)
+        return app.run_trial(experiment, trial, portions, tried, **more)
+
+    monkeypatch.setattr(engine, "_run_trial", run_trial)
+    assert app.command("--trial", "hold-one")[0] == 0
+    assert singles == [[("in", count)]]
+
+
+@pytest.mark.parametrize(("second", "code"), [({"results": {"out": []}}, 11), (MISSED, 10)])
+def test_a_trial_passes_only_if_its_run_with_a_single_record_does(
+    app: Scripted, second: Any, code: int
+) -> None:
+    app.references = [results([0] * COUNT)] * 3
+    app.tries["hold-one"] = iter([{}, second, second])
+    found, report = app.report("--trial", "hold-one", "--jobs", "1")
+    assert (found, len(report["trials"])) == (code, 1)
+
+
+def test_records_in_another_topic_that_are_no_dead_letters_give_no_verdict(app: Scripted) -> None:
+    errors = [Result.of(0, None, "a write has failed", {})] * 2
+    app.leaves("refuse", results(ALL[2:]), diverted=errors)
+    code, report = app.report()
+    assert (code, of_trial(report, "refuse")["outcome"]) == (10, "inconclusive")
+    app.leaves("refuse", results(ALL[3:]), diverted=errors)
+    assert app.command()[0] == 11
+
+
+@pytest.mark.parametrize(("seconds", "jobs"), [(0.5, 10), (7.5, 5), (20, 2), (100, 2)])
+def test_fewer_runs_are_at_once_if_the_program_needs_much_processor_time(
+    seconds: float, jobs: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(engine.platform, "processors", lambda: 2)
+    monkeypatch.setattr(engine, "CLUSTER_BYTES", 1)
+    observed = Observed({}, {}, [], False, 1, set(), 0, processor_s=seconds)
+    assert engine._jobs(Plan(program=["app"], inputs={}), observed) == jobs
 
 
 # --- what is no finding ---------------------------------------------------------------------
@@ -148,8 +222,8 @@ def test_the_malformed_record_may_have_one_result_and_must_take_no_other(app: Sc
 
 
 def test_the_dead_letter_of_the_malformed_record_excuses_no_loss(app: Scripted) -> None:
-    app.leaves("garbage", results(ALL[1:]), diverted=1)
-    app.leaves("refuse", results(ALL[3:]), diverted=2)
+    app.leaves("garbage", results(ALL[1:]), diverted=[Result.of(0, None, "no JSON", {})])
+    app.leaves("refuse", results(ALL[3:]), diverted=results(ALL[:2]))
     _, report = app.report()
     assert kinds(report, "garbage") == kinds(report, "refuse") == {"lost": True}
 
@@ -183,7 +257,7 @@ def test_an_ignored_field_must_exist_and_leave_something_to_compare(
 
 
 def test_an_input_that_was_not_acknowledged_is_not_lost(app: Scripted) -> None:
-    app.leaves("hold-one", results(ALL[5:]), demanded={"out": results(ALL[5:])})
+    app.leaves("hold-one", results(ALL[5:]), refused=ALL[:5])
     assert app.command("--strict")[0] == 0
 
 
@@ -232,6 +306,8 @@ def test_a_misspelled_output_gives_no_verdict(app: Scripted, option: str) -> Non
         (["--keep"], "one trial"),
         (["--expect", "at-most-once"], "at-least-once"),
         (["--jobs", "0"], "--jobs"),
+        (["--fail-on", "stall"], "stuck, crash-loop, and not 'stall'"),
+        (["--refuse-for", "0s"], "above 0"),
     ],
     ids=str,
 )

@@ -19,6 +19,7 @@ from kcluster.tools.trials.results import (
     compare,
     has_new_values,
     learn,
+    with_history,
 )
 
 COUNT, KEYS = 40, 4
@@ -99,6 +100,15 @@ def test_a_header_that_does_not_vary_is_compared() -> None:
 
 def test_spaces_and_the_order_of_the_fields_in_json_do_not_count() -> None:
     assert result("k", '{"a":1,"b":2}').fields == result("k", '{ "b": 2, "a": 1 }').fields
+
+
+def test_json_in_a_header_or_in_a_string_has_no_order_either() -> None:
+    texts = ['{"a": 1, "b": 2}', '{"b":2,"a":1}', '{"b":1,"a":2}']
+    for first, second, third in (
+        [result("k", "v", trace=text).fields for text in texts],
+        [result("k", {"payload": text}).fields for text in texts],
+    ):
+        assert first == second != third
 
 
 def test_values_of_other_types_differ() -> None:
@@ -283,6 +293,56 @@ def test_a_counter_of_the_process_does_not_hide_a_loss() -> None:
     except Unhealthy:
         return
     assert Kind.LOST in found(output, run([*range(10), *range(20, COUNT)]))
+
+
+# --- rows that are behind -------------------------------------------------------------------
+
+
+def rows(*values: object) -> list[Result]:
+    """The rows of a database, with a number as their id."""
+    return [result(None, f"{number}|{value}") for number, value in enumerate(values)]
+
+
+def of_rows(*history: list[Result]) -> Output:
+    return with_history(learned(history[-1], history[-1]), history[:-1])
+
+
+def test_a_total_that_is_too_low_is_a_loss_unless_the_right_one_came_before_it() -> None:
+    run = totals([20, 100])
+    output = with_history(learned(run, run, by_last_value=True), [run])
+    assert found(output, totals([20, 90])) == {Kind.LOST: KEYS}
+    assert found(output, totals([20, 110])) == {Kind.WRONG_TOTALS: KEYS}
+    assert found(output, totals([100, 20])) == {Kind.WRONG_TOTALS: KEYS}
+
+
+@pytest.mark.parametrize("sign", [1, -1])
+def test_a_row_that_is_ahead_does_not_hide_one_that_is_behind(sign: int) -> None:
+    output = of_rows(rows(sign, 2 * sign), rows(10 * sign, 20 * sign))
+    assert found(output, rows(9 * sign, 25 * sign)) == {Kind.LOST: 1, Kind.WRONG_TOTALS: 1}
+
+
+def test_a_balance_that_also_shrinks_is_behind_only_if_it_lacks_the_single_record() -> None:
+    output = of_rows(rows(5, 5), rows(9, 3), rows(10, 8))
+    assert found(output, rows(9, 8)) == {Kind.WRONG_TOTALS: 1}
+    output = output.following(rows(13, 5))  # a transfer between the two
+    assert found(output, rows(13, 5)) == {Kind.LOST: 2}
+    assert found(output, rows(7, 11)) == {Kind.WRONG_TOTALS: 2}
+
+
+def test_a_text_is_behind_if_the_row_had_it_earlier() -> None:
+    output = of_rows(rows("new", "new"), rows("paid", "sent"))
+    assert found(output, rows("new", "other")) == {Kind.LOST: 1, Kind.WRONG_TOTALS: 1}
+
+
+def test_a_row_that_the_single_record_should_have_deleted_is_a_loss() -> None:
+    output = of_rows(rows("a")).following(rows("a", "b"))
+    assert found(output, rows("a", "b")) == {Kind.LOST: 1}
+
+
+def test_a_row_may_have_more_input_than_is_demanded_but_not_less() -> None:
+    output = of_rows(rows(1, 2), rows(10, 20))
+    assert found(output, rows(10, 19), rows(8, 18)) == {}
+    assert found(output, rows(7, 20), rows(8, 18)) == {Kind.LOST: 1}
 
 
 # --- results that differ without a fault ----------------------------------------------------

@@ -1,0 +1,73 @@
+"""Finds the input records in dead letters. The results of such a record are not lost.
+
+A dead letter has the fields of its record, perhaps inside an envelope, or at least the words of
+their values, as in the text of a Java object.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import re
+from collections import Counter
+from collections.abc import Callable, Hashable, Sequence
+
+import msgspec
+
+from kcluster.tools.trials.plan import InputFile, Line
+from kcluster.tools.trials.results import Result
+
+Features = Callable[[Result], set[Hashable]]
+
+
+class Sources(msgspec.Struct, frozen=True):
+    inputs: set[Line]
+    """The input records that are in dead letters."""
+    others: list[Result]
+    """The dead letters that have no input record."""
+
+
+def sources(letters: Sequence[Result], files: Sequence[InputFile]) -> Sources:
+    values = {
+        (file.topic, record.number): Result.of(0, None, record.value.decode(errors="replace"), {})
+        for file in (files if letters else ())
+        for record in file.records
+        if record.value
+    }
+    inputs: set[Line] = set()
+    others = [*letters]
+    for features in (_fields, _words):
+        find = _finder(values, features)
+        matches = [(letter, find(letter)) for letter in others]
+        inputs.update(line for _, lines in matches for line in lines)
+        others = [letter for letter, lines in matches if not lines]
+    return Sources(inputs, others)
+
+
+def _finder(values: dict[Line, Result], features: Features) -> Callable[[Result], list[Line]]:
+    """Returns a function that finds the records of which a dead letter has all features. Each
+    record is indexed by its rarest feature, so that a search looks at few records."""
+    wanted = {line: own for line, value in values.items() if (own := features(value))}
+    counts = Counter(feature for own in wanted.values() for feature in own)
+    index: dict[Hashable, list[Line]] = {}
+    for line, own in wanted.items():
+        index.setdefault(min(own, key=counts.__getitem__), []).append(line)
+
+    def find(letter: Result) -> list[Line]:
+        own = features(letter)
+        return [line for one in own for line in index.get(one, ()) if wanted[line] <= own]
+
+    return find
+
+
+def _fields(result: Result) -> set[Hashable]:
+    return {(name.rpartition(".")[2], value) for name, value in result.fields.items()}
+
+
+def _words(result: Result) -> set[Hashable]:
+    texts = [value for name, value in result.fields.items() if name.startswith("value")]
+    for text in texts[:]:
+        with contextlib.suppress(ValueError):  # Go and Jackson write bytes in base64.
+            decoded = base64.b64decode(text.strip("'"), validate=True).decode()
+            texts += Result.of(0, None, decoded, {}).fields.values()
+    return {*re.findall(r"\w+", " ".join(texts))}

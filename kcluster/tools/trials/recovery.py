@@ -1,0 +1,122 @@
+"""Lets the program finish its work after a fault, as an operator would, and reads its results.
+
+A program that exits is started again, and so is one that is stuck. A result is missing for good
+only when its input is confirmed, it has not come late, and a restart has not brought it.
+"""
+
+from __future__ import annotations
+
+import time
+from typing import Final
+
+import msgspec
+
+from kcluster.tools.trials.causes import Usage
+from kcluster.tools.trials.report import TrialReport
+from kcluster.tools.trials.results import Difference, Kind, Output, Result, compare
+from kcluster.tools.trials.run import QUIET_S
+from kcluster.tools.trials.stage import Stage
+
+EXITS_MAX: Final = 3
+"""A program that exits this often in one trial is in a crash loop."""
+
+LATE_S: Final = 30
+"""For how long missing results may still come after their input is confirmed. The brokers cannot
+see whether a program has an outbox, or a queue of retries."""
+
+
+class Tried(msgspec.Struct):
+    """What a trial has left, before it is compared."""
+
+    report: TrialReport
+    results: dict[str, list[Result]] = {}
+    expected: dict[str, list[Result]] | None = None
+    """The results without faults, if the program has been given only a part of the input."""
+    before: dict[str, list[Result]] | None = None
+    """If a single record came under the fault: the results without faults before that record."""
+    demanded: dict[str, list[Result]] | None = None
+    """The results without faults of the input that `--feed` had acknowledged and that went to no
+    dead-letter topic, if that is not all input."""
+    diverted: list[Result] = []
+    """The records in topics that are empty without faults."""
+    stall: Difference | None = None
+    """Says that the program was stuck until it was restarted."""
+    unfinished: Difference | None = None
+    """Says that the program stayed stuck, or is in a crash loop. Its results are not compared."""
+    usages: set[Usage] = set()
+
+    def reference_for(self, output: Output) -> Output:
+        """The output, with what this trial has to have in it."""
+        if self.expected is not None:
+            output = output.expecting(self.expected.get(output.name, []))
+        return output if self.before is None else output.following(self.before.get(output.name, []))
+
+
+class Recovery(msgspec.Struct):
+    stage: Stage
+    tried: Tried
+
+    def carry_out(self) -> None:
+        """Fill in the results, and whether the program was stuck or could not finish."""
+        run, settle = self.stage.run, self.stage.run.plan.settle
+        is_commit_optional = self.stage.portions.is_single and run.feeder.expects_commits
+        if is_commit_optional:
+            run.feeder.expects_commits = False  # Some programs never commit their last record.
+        has_differences = self._await_end(2 * QUIET_S) and self._read() - {Kind.DUPLICATES}
+        if not (has_differences and self._await_end(2 * settle) and self._await_late_results()):
+            return
+        printed = run.instance.output()
+        for instance in run.instances:
+            instance.terminate()
+        run.release()
+        run.refresh()
+        if Kind.LOST not in self._read():
+            return
+        run.restart()
+        run.wait(lambda: run.is_done(2 * settle))
+        stuck = Difference(Kind.STUCK, "", 0, printed)
+        if Kind.LOST not in self._read():
+            self.tried.stall = stuck
+        elif is_commit_optional and not run.feeder.is_confirmed:
+            self.tried.unfinished = stuck
+
+    def _await_end(self, quiet_s: float) -> bool:
+        """Returns whether the program has finished, with the restarts that it needs."""
+        run, tried = self.stage.run, self.tried
+        while not run.wait(lambda: run.is_done(quiet_s)):
+            is_stuck = run.instance.exit_code is None
+            kind = Kind.STUCK if is_stuck else Kind.CRASH_LOOP
+            finding = Difference(kind, "", 0, run.instance.output())
+            if tried.stall is not None if is_stuck else run.exits + 1 >= EXITS_MAX:
+                run.exits += not is_stuck
+                tried.unfinished = finding
+                return False
+            if is_stuck:
+                tried.stall = finding
+                run.note(f"the program has confirmed nothing for {run.stall_limit_s:.0f} s")
+            run.restart()
+        return True
+
+    def _await_late_results(self) -> bool:
+        """Returns whether the program has finished."""
+        run = self.stage.run
+        if Kind.LOST not in self._read():
+            return True
+        late_s = max(LATE_S, run.plan.settle)
+        run.note(f"results are missing; they may still come for {late_s:g} s, or for --settle")
+        deadline_s = time.monotonic() + late_s
+        while time.monotonic() < deadline_s and Kind.LOST in self._read():
+            run.wait(bool, min(run.plan.settle, LATE_S))
+            if not self._await_end(run.plan.settle):
+                return False
+        return True
+
+    def _read(self) -> set[Kind]:
+        """Read the results, and return the ways in which they differ from the references."""
+        tried, outputs = self.tried, self.stage.reference.outputs
+        tried.results = {output.name: self.stage.run.results(output.name) for output in outputs}
+        return {
+            difference.kind
+            for output in outputs
+            for difference in compare(tried.reference_for(output), tried.results[output.name])
+        }

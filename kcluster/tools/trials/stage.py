@@ -1,0 +1,178 @@
+"""The steps of which trials consist: portions of the input, faults, and waits for the program.
+
+The input comes in three portions: one before the fault, one under it, and one after the repair. A
+fault is set before its records exist, and each next step waits for what the brokers see. So the
+outcome does not depend on how fast the program or the machine is.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, Final
+
+import msgspec
+
+from kcluster.basics.model import TopicPartition
+from kcluster.cluster.faults import BegunFault
+from kcluster.errors import KclusterError
+from kcluster.tools.trials import dead_letters
+from kcluster.tools.trials.feeders import Item
+from kcluster.tools.trials.reference import Portions, Reference
+from kcluster.tools.trials.results import Result
+from kcluster.tools.trials.run import QUIET_S, STATE, Run
+
+COMMITS: Final = ("OffsetCommit", "TxnOffsetCommit")
+ACKNOWLEDGEMENTS: Final = ("ShareAcknowledge", "ShareFetch")
+"""A member of a share group also acknowledges records with its next fetch (KIP-932)."""
+
+Faults = contextlib.AbstractContextManager[list[BegunFault]]
+
+
+class NotProvoked(KclusterError):
+    """The failure did not happen. The message says why."""
+
+
+class NotApplicable(KclusterError):
+    """The failure cannot happen to this program. The message says why."""
+
+
+class Stage(msgspec.Struct):
+    """A run, with what its trial knows of the program."""
+
+    run: Run
+    reference: Reference
+    portions: Portions
+    output: str
+    """The output whose writes fail."""
+    fails_all_partitions: bool
+    """Whether faults apply to the whole topic, and not only to its busiest partition. Results
+    without a key, and those of a single record, may go to any partition."""
+    is_rest_sent: bool = False
+    """Whether the trial itself has sent the portion that comes after the fault."""
+
+    @property
+    def middle(self) -> list[Item]:
+        return self.run.encoded(self.portions.under)
+
+    @property
+    def rest(self) -> list[Item]:
+        return self.run.encoded(self.portions.after)
+
+    @property
+    def commit_limit_s(self) -> float:
+        """A program that has not committed in this time does not commit under the fault."""
+        return 1.3 * self.run.setup.commit_s + 3
+
+    @property
+    def has_topic(self) -> bool:
+        """Whether the output is a topic."""
+        return self.output != STATE
+
+    @property
+    def partition(self) -> TopicPartition:
+        return self.reference.busiest(self.output)
+
+    @property
+    def place(self) -> str:
+        return self.output if self.fails_all_partitions else str(self.partition)
+
+    def begin(self) -> None:
+        """Start the program, and let it process and commit the first portion."""
+        run = self.run
+        run.begin()
+        run.check_first_state()
+        run.send(run.encoded(self.portions.before))
+        # The only record under the fault must also be the only one whose results are on their way.
+        if not run.wait(
+            lambda: run.is_done(run.plan.settle if self.portions.is_single else QUIET_S)
+        ):
+            raise run.failure(f"the program has confirmed only {run.feeder.position_text}")
+        run.note(f"confirmed: {run.feeder.position_text}")
+
+    # --- faults ---------------------------------------------------------------------------
+
+    def one_write(self, **effect: Any) -> Faults:
+        """A fault of the Produce requests for the busiest partition of the output."""
+        partition = None if self.fails_all_partitions else self.partition.partition
+        return self.faults(self._of_writes([self.output], partition=partition, **effect))
+
+    def writes(self, **effect: Any) -> Faults:
+        return self.faults(self._of_writes(self.reference.topics, **effect))
+
+    def _of_writes(self, topics: Iterable[str], **effect: Any) -> Iterator[dict[str, Any]]:
+        """If the program writes to its own input, only its own clients meet the fault there."""
+        for topic in topics:
+            is_input = topic in self.run.plan.inputs
+            for client_id in self.run.writers(topic) if is_input else [None]:
+                yield {"api": "Produce", "topic": topic, "client_id": client_id, **effect}
+
+    def commits(self, **effect: Any) -> Faults:
+        apis = ACKNOWLEDGEMENTS if self.reference.first.is_share_group else COMMITS
+        return self.faults({"api": api, **effect} for api in apis)
+
+    @contextlib.contextmanager
+    def faults(self, wanted: Iterable[dict[str, Any]]) -> Iterator[list[BegunFault]]:
+        with contextlib.ExitStack() as stack:
+            yield [stack.enter_context(self.run.cluster.fault.request(**each)) for each in wanted]
+
+    # --- waiting --------------------------------------------------------------------------
+
+    def provoke(self, is_provoked: Callable[[], object], missing: str) -> None:
+        """Wait until the program has met the fault. Raises NotProvoked if it is done first."""
+        run = self.run
+        run.wait(lambda: is_provoked() or run.is_done(run.plan.settle))
+        if not is_provoked():
+            raise NotProvoked(missing)
+
+    def await_write(self, faults: list[BegunFault]) -> None:
+        self.provoke(lambda: hits(faults), f"the program wrote nothing to {self.place} in time")
+
+    def await_commit(self, faults: list[BegunFault]) -> None:
+        self.provoke(lambda: hits(faults), "the program did not commit in time")
+
+    def outlast_retries(self, faults: list[BegunFault]) -> None:
+        """Wait until the program gives up a write that is refused: until it has confirmed all input
+        and stopped trying, has written a dead letter, or has exited. A program that retries for the
+        time of `--refuse-for` counts as one that retries for ever.
+
+        A commit alone is not enough, because it may be that of earlier records, and because the
+        relay of an outbox retries after the commit."""
+        run = self.run
+        begun_s = hit_s = time.monotonic()
+        hit_count = diverted_count = 0
+
+        def has_given_up() -> bool:
+            nonlocal hit_s, hit_count, diverted_count
+            now_s, old_hits, old_diverted = time.monotonic(), hit_count, diverted_count
+            hit_count, diverted_count = hits(faults), sum(self._diverted_ends().values())
+            if hit_count > old_hits:
+                hit_s = now_s
+            has_letters = diverted_count > old_diverted
+            if has_letters and dead_letters.sources(self.diverted(), run.setup.inputs).inputs:
+                return True
+            # A pause of an exponential backoff is about as long as all earlier ones together.
+            has_stopped = now_s - hit_s > hit_s - begun_s + 2 * run.plan.settle
+            return has_stopped and (run.feeder.is_confirmed or run.is_idle)
+
+        run.wait(has_given_up, run.plan.refuse_for)
+
+    def _diverted_ends(self) -> dict[TopicPartition, int]:
+        used = {tp.topic for tp, end in self.reference.first.ends.items() if end}
+        used |= {*self.run.plan.inputs}
+        return {
+            tp: end
+            for tp, end in self.run.ends.items()
+            if end and tp.topic not in used and not self.run.is_inner(tp.topic)
+        }
+
+    def diverted(self) -> list[Result]:
+        """The records in topics that are empty without faults, such as dead-letter topics."""
+        topics = sorted({tp.topic for tp in self._diverted_ends()})
+        return [result for topic in topics for result in self.run.results(topic)]
+
+
+def hits(faults: list[BegunFault]) -> int:
+    """How many requests have met these faults."""
+    return sum(fault.struck for fault in faults)

@@ -1,0 +1,204 @@
+"""Compares what the trials have left with the references, and comes to a verdict."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+
+from msgspec.structs import replace
+
+from kcluster.basics.model import counted
+from kcluster.tools.trials import causes, dead_letters
+from kcluster.tools.trials.recovery import Tried
+from kcluster.tools.trials.reference import Reference
+from kcluster.tools.trials.report import Finding, OutputReport, Report, TrialReport
+from kcluster.tools.trials.results import Difference, Kind, Output, Result, compare, has_new_values
+from kcluster.tools.trials.run import STATE, Setup
+from kcluster.tools.trials.trials import TRIALS, Trial
+
+
+def needs_third_reference(reference: Reference, tried: Tried) -> bool:
+    """Whether a trial has new values, which may vary without a fault too."""
+    outputs = map(tried.reference_for, reference.outputs)
+    return any(has_new_values(output, _results(output, tried)) for output in outputs)
+
+
+def _results(output: Output, tried: Tried) -> list[Result]:
+    """Leaves out the result that a malformed record may have: the first one that is new."""
+    results = tried.results.get(output.name, [])
+    if not TRIALS[tried.report.name].has_malformed_record or output.by_last_value:
+        return results
+    known, rows = output.marks(output.results), {*map(output.row, output.results)}
+
+    def is_new(result: Result) -> bool:
+        return output.row(result) not in rows if output.trends else output.mark(result) not in known
+
+    new = next(filter(is_new, results), None)
+    return [result for result in results if result is not new]
+
+
+def _differences(trial: Trial, output: Output, tried: Tried) -> Iterator[Difference]:
+    output = tried.reference_for(output)
+    if not trial.can_skip_input:
+        output = replace(output, trends={}, earlier=frozenset())
+    results = _results(output, tried)
+    demanded = None if tried.demanded is None else tried.demanded.get(output.name, [])
+    differences = {one.kind: one for one in compare(output, results, demanded)}
+    if tried.diverted:
+        # A dead letter may also be a result that could not be written.
+        known = output.marks(output.results)
+        results = results + [letter for letter in tried.diverted if output.mark(letter) in known]
+        if lost := _losses(output, results, demanded):
+            differences[Kind.LOST] = lost[0]
+        else:
+            differences.pop(Kind.LOST, None)
+            missing = _losses(output, _results(output, tried), None)
+            yield from (replace(one, kind=Kind.DEAD_LETTERS) for one in missing)
+    for kind, difference in differences.items():
+        # A program that counts records also counts the malformed one.
+        if not (trial.has_malformed_record and kind is Kind.WRONG_TOTALS):
+            is_surplus = kind in (Kind.DUPLICATES, Kind.WRONG_TOTALS)
+            yield replace(difference, kind=trial.surplus or kind) if is_surplus else difference
+
+
+def _losses(
+    output: Output, results: list[Result], demanded: list[Result] | None
+) -> list[Difference]:
+    return [one for one in compare(output, results, demanded) if one.kind is Kind.LOST]
+
+
+def compared(setup: Setup, reference: Reference, tried: Tried) -> TrialReport:
+    """The report of one run of a trial, with its findings."""
+    report, trial = tried.report, TRIALS[tried.report.name]
+    if report.reason:
+        return report
+    if tried.unfinished is not None:
+        report, differences = replace(report, is_compared=False), [tried.unfinished]
+    else:
+        differences = [one for out in reference.outputs for one in _differences(trial, out, tried)]
+        differences += filter(None, [tried.stall])
+    findings = []
+    for one in differences:
+        cause = cause_of(trial, one, tried.usages, has_feed=bool(setup.plan.feed))
+        explained = causes.explain(cause, tried.usages, reference.first.is_share_group)
+        fails = setup.plan.fails_at(one.kind)
+        findings.append(Finding(one.kind, fails, one.output, one.count, one.examples, *explained))
+    report = replace(report, outcome="differs" if findings else "same", findings=findings)
+    return _with_unknown_letters(setup, reference, tried, report)
+
+
+def _with_unknown_letters(
+    setup: Setup, reference: Reference, tried: Tried, report: TrialReport
+) -> TrialReport:
+    """Records that went to an otherwise empty topic may refer to their input in a way that kcluster
+    does not know. If there are enough of them for the missing results, these may be lost or not."""
+    losses = {one.output: one.count for one in report.findings if one.kind is Kind.LOST}
+    if not (losses and tried.diverted):
+        return report
+    unknown = len(dead_letters.sources(tried.diverted, setup.inputs).others)
+    unknown -= TRIALS[report.name].has_malformed_record
+    for output in reference.outputs:
+        if losses.get(output.name, 0) > max(unknown, 0) * -(-len(output.results) // setup.records):
+            return report
+    reason = (
+        f"results are missing, and the {counted(unknown, 'record')} that went to a topic that is"
+        " empty without faults have neither them nor their input"
+    )
+    findings = [finding for finding in report.findings if finding.kind is not Kind.LOST]
+    return replace(report, outcome="inconclusive", reason=reason, findings=findings)
+
+
+def cause_of(
+    trial: Trial, difference: Difference, usages: Collection[causes.Usage], *, has_feed: bool
+) -> causes.Cause:
+    kind = difference.kind
+    writers = [usage for usage in usages if usage.acks is not None]
+    if kind in (Kind.STUCK, Kind.CRASH_LOOP):
+        unfinished = causes.HANGS if kind is Kind.STUCK else causes.ENDS
+        return causes.MALFORMED if trial.has_malformed_record else unfinished
+    if kind is Kind.DEAD_LETTERS:
+        return causes.DEAD_LETTERS
+    if kind is Kind.ABORTED:
+        return causes.UNCOMMITTED
+    if kind is Kind.LOST:
+        if difference.output != STATE and any(usage.acks in trial.losing_acks for usage in writers):
+            return causes.WEAK_ACKS
+        return causes.EARLY_ANSWER if has_feed else trial.cause_of_loss
+    if difference.output == STATE:
+        return causes.REPLAY_TO_STATE
+    is_resent = kind in trial.findings_of_resending
+    if is_resent and not all(usage.is_idempotent for usage in writers):
+        return causes.NO_IDEMPOTENCE
+    if kind is Kind.REORDERED:
+        return causes.OUT_OF_TURN
+    return causes.OUTSIDE if any(usage.is_transactional for usage in writers) else causes.REPLAY
+
+
+def _merged(runs: Sequence[TrialReport]) -> TrialReport:
+    """One report for the runs of a trial: that with many records under the fault, and perhaps that
+    with a single one. The trial has passed only if the last of them has."""
+    has_failed = [run for run in runs if any(finding.fails for finding in run.findings)]
+    has_lost = [run for run in runs if any(one.kind is Kind.LOST for one in run.findings)]
+    unfinished = [run for run in runs if not run.is_compared]
+    unclear = [run for run in runs if run.outcome == "inconclusive"]
+    unclear += [run for run in runs[-1:] if run.reason]
+    passed = sorted((run for run in runs if not run.reason), key=lambda run: not run.findings)
+    return (has_lost or has_failed or unfinished or unclear or passed)[0]
+
+
+def described(report: Report, setup: Setup, reference: Reference) -> Report:
+    """The report, with what the references have shown."""
+    outputs = [
+        OutputReport(
+            output.name, len(output.results), output.varying, output.by_last_value,
+            output.has_order, output.is_distinct,
+        )
+        for output in reference.outputs
+    ]  # fmt: skip
+    first = reference.first
+    return replace(
+        report, groups=first.groups, commit_s=round(setup.commit_s, 1), outputs=outputs,
+        clients=causes.seen(first.usages), commits=setup.commits,
+        uncompared_topics=[topic for topic in first.written if topic not in reference.topics],
+    )  # fmt: skip
+
+
+def judged(report: Report, setup: Setup, reference: Reference, tried: list[Tried]) -> Report:
+    """The report, with its trials and its verdict."""
+    runs: dict[str, list[TrialReport]] = {}
+    for one in tried:
+        runs.setdefault(one.report.title, []).append(compared(setup, reference, one))
+    trials = [*map(_merged, runs.values())]
+    findings = [finding for trial in trials for finding in trial.findings]
+
+    def is_needed(trial: TrialReport) -> bool:
+        row = TRIALS[trial.name]
+        if not trial.is_compared:
+            return not row.has_malformed_record  # That record is never repaired.
+        if trial.outcome not in ("not-provoked", "inconclusive"):
+            return False
+        if all(map(row.is_safe, reference.first.usages)) and reference.first.usages:
+            return False
+        if trial.outcome == "not-provoked" and trial.topic in reference.topics[1:]:
+            return False  # A topic with few results may get none while the fault lasts.
+        return row.finds not in {finding.kind for finding in findings}
+
+    def failed_in(output: OutputReport) -> list[str]:
+        return [
+            trial.name
+            for trial in trials
+            if TRIALS[trial.name].fails_output and trial.is_compared and not trial.reason
+            if (trial.topic or reference.main_output) == output.name != STATE
+        ]
+
+    trials = [replace(trial, is_needed=is_needed(trial)) for trial in trials]
+    report = replace(
+        report,
+        trials=trials,
+        outputs=[replace(output, failed_in=failed_in(output)) for output in report.outputs],
+        omitted_trials=[name for name in TRIALS if all(trial.name != name for trial in trials)],
+    )
+    if any(finding.fails for finding in findings):
+        return replace(report, verdict="broken")
+    is_provoked = any(not trial.reason for trial in trials)
+    is_complete = is_provoked and not any(trial.is_needed for trial in trials)
+    return replace(report, verdict="ok" if is_complete else "incomplete")

@@ -1,0 +1,347 @@
+"""A small service for `kcluster test-app`, which its arguments compose from parts.
+
+    python service.py COMMIT ERRORS SHAPE [HABIT...]    runs the service
+    python service.py state                             prints its database, for --state
+    python service.py feed                              sends it standard input, for --feed
+
+COMMIT is a key of `COMMITS`, ERRORS one of `ERRORS`, and SHAPE one of `SHAPES`. `HABITS` explains
+the further words. tests/live/trials/catalogue.py says which verdict each combination must get.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import json
+import os
+import socket
+import sqlite3
+import sys
+import threading
+import time
+from pathlib import Path
+from typing import NamedTuple
+
+HABITS = {
+    "one-by-one": "It handles and commits one record at a time.",
+    "latest": "Without a committed offset, it begins at the end of the log.",
+    "uncommitted": "It reads with read_uncommitted.",
+    "acks=1": "It writes with acks=1.",
+    "lock-file": "It does not start while the file of an earlier start exists.",
+    "fragile": "A malformed record makes it exit.",
+    "drops-batch": "A malformed record makes it drop all records that it has read with it.",
+    "assigns": "It assigns its partitions itself, and joins no group.",
+    "job": "It exits with 0 when it has read all input.",
+    "lease": "The relay of its outbox sends a row again only 10 s after it has claimed it.",
+}
+
+RETRIES = 10
+PATIENCE_S = 20
+LEASE_S = 10
+
+
+class Write(NamedTuple):
+    topic: str
+    key: bytes | None
+    value: str | bytes
+    source: bytes = b""
+    """The input record of which this is a result."""
+    headers: tuple = ()
+
+
+def database():
+    connection = sqlite3.connect("app.db", isolation_level=None, timeout=30)
+    connection.execute("pragma synchronous=off")
+    connection.execute("create table if not exists results(name unique, value)")
+    connection.execute("create table if not exists outbox(key, value, claimed default 0)")
+    connection.execute("create table if not exists offsets(part primary key, next)")
+    return connection
+
+
+class Service:
+    def __init__(self, commit, errors, shape, *habits):
+        assert {*habits} <= HABITS.keys(), habits
+        self.commit, self.errors, self.shape, self.habits = commit, errors, shape, habits
+        self.brokers = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
+        self.totals = {}
+        if "lock-file" in habits:
+            Path("service.lock").touch(exist_ok=False)
+        self.database = database()
+        self.new_producer()
+
+    # --- writing to Kafka -------------------------------------------------------------------
+
+    def new_producer(self):
+        """librdkafka remembers that a topic has refused it, so each retry needs a new producer."""
+        from confluent_kafka import Producer
+
+        settings = {"acks": 1} if "acks=1" in self.habits else {"acks": "all"}
+        if self.commit == "transaction":
+            settings = {"transactional.id": f"service-{os.getpid()}"}
+        self.producer = Producer(self.brokers | settings | {"linger.ms": 1})
+        if self.commit == "transaction":
+            self.producer.init_transactions()
+
+    def try_writes(self, writes):
+        """Send the writes, wait for them, and return those that have failed."""
+        from confluent_kafka import KafkaException
+
+        stored = set()
+        for index, write in enumerate(writes):
+            with contextlib.suppress(KafkaException):
+                self.producer.produce(
+                    write.topic, write.value, write.key, headers=[*write.headers],
+                    on_delivery=lambda error, _, index=index: error or stored.add(index),
+                )  # fmt: skip
+        self.producer.flush()
+        return [write for index, write in enumerate(writes) if index not in stored]
+
+    def write(self, writes):
+        if failed := self.try_writes(writes):
+            ERRORS[self.errors](self, failed)
+
+    def retry(self, failed, attempts, pause_s):
+        for _ in attempts:
+            time.sleep(pause_s)
+            self.new_producer()
+            if not (failed := self.try_writes(failed)):
+                break
+
+    def divert(self, failed, topic, text=lambda source: source):
+        """Write something for each input record that has a failed write to another topic."""
+        self.new_producer()
+        sources = {write.source: write.key for write in failed}
+        if self.try_writes([Write(topic, key, text(source)) for source, key in sources.items()]):
+            os._exit(1)
+
+    # --- processing -------------------------------------------------------------------------
+
+    def process(self, values):
+        orders = []
+        for value in values:
+            try:
+                orders.append((json.loads(value), value))
+            except (ValueError, TypeError):
+                if "fragile" in self.habits:
+                    raise
+                if "drops-batch" in self.habits:
+                    return
+        writes = [
+            write._replace(source=value)
+            for order, value in orders
+            for write in SHAPES[self.shape](self, order) or ()
+        ]
+        if self.shape == "late-topic":
+            self.write([write for write in writes if write.topic == "out"])
+            self.consumer.commit(asynchronous=False)
+        self.write(
+            [write for write in writes if self.shape != "late-topic" or write.topic != "out"]
+        )
+
+    def store(self, name, value, on_conflict="nothing"):
+        statement = f"insert into results values (?, ?) on conflict do {on_conflict}"
+        self.database.execute(statement, (name, value))
+
+    def relay(self):
+        """Send the rows of the outbox, and delete them."""
+        rows_of, lease_s = database(), LEASE_S * ("lease" in self.habits)
+        claim = (
+            "update outbox set claimed = ?1 where claimed <= ?1 - ?2 returning rowid, key, value"
+        )
+        while True:
+            rows = rows_of.execute(claim, (time.time(), lease_s)).fetchall()
+            if rows:
+                self.write([Write("out", key, value) for _, key, value in rows])
+                rows_of.executemany("delete from outbox where rowid = ?", [row[:1] for row in rows])
+            time.sleep(0.1)
+
+    # --- reading ----------------------------------------------------------------------------
+
+    def read(self):
+        from confluent_kafka import OFFSET_STORED, Consumer, KafkaError, TopicPartition
+
+        level = "read_uncommitted" if "uncommitted" in self.habits else "read_committed"
+        self.consumer = Consumer(
+            self.brokers
+            | {"group.id": "service", "isolation.level": level, "fetch.wait.max.ms": 200}
+            | {"auto.offset.reset": "latest" if "latest" in self.habits else "earliest"}
+            | {"enable.auto.commit": self.commit == "auto", "auto.commit.interval.ms": 500}
+            | {"enable.partition.eof": "job" in self.habits}
+        )
+        if "assigns" in self.habits:
+            saved = dict(self.database.execute("select * from offsets"))
+            self.consumer.assign(
+                [TopicPartition("in", n, saved.get(n, OFFSET_STORED)) for n in (0, 1)]
+            )
+        else:
+            self.consumer.subscribe(["in"])
+        finished = set()
+        while len(finished) < 2:
+            events = self.consumer.consume(1 if "one-by-one" in self.habits else 500, 0.2)
+            if records := [event for event in events if not event.error()]:
+                COMMITS[self.commit](self, records)
+            finished |= {
+                event.partition() for event in events if event.error() == KafkaError._PARTITION_EOF
+            }
+        self.consumer.close()
+
+    def work(self, records):
+        self.process([record.value() for record in records])
+
+    def commit_offsets(self):
+        from confluent_kafka import KafkaException
+
+        with contextlib.suppress(KafkaException):  # The partitions have another owner now.
+            self.consumer.commit(asynchronous=False)
+
+    def save_offsets(self, records):
+        offsets = [(record.partition(), record.offset() + 1) for record in records]
+        self.database.executemany("insert or replace into offsets values (?, ?)", offsets)
+
+    def in_transaction(self, records):
+        member = self.consumer.consumer_group_metadata()
+        positions = self.consumer.position(self.consumer.assignment())
+        self.producer.begin_transaction()
+        self.work(records)
+        self.producer.send_offsets_to_transaction(positions, member)
+        self.producer.commit_transaction()
+
+    def give_up_transaction(self):
+        self.producer.abort_transaction()
+        self.producer.begin_transaction()
+
+    def serve(self):
+        """Take one order from each connection to PORT, and acknowledge it."""
+        with socket.create_server(("127.0.0.1", int(os.environ["PORT"]))) as server:
+            while True:
+                with server.accept()[0] as connection, connection.makefile("rb") as lines:
+                    order = lines.readline()
+                    if self.commit == "fed-before":
+                        connection.sendall(b"ok")
+                    self.process([order])
+                    if self.commit == "fed-after":
+                        connection.sendall(b"ok")
+
+    def run(self):
+        if self.shape == "outbox":
+            threading.Thread(target=self.relay, daemon=True).start()
+        self.serve() if self.commit.startswith("fed-") else self.read()
+
+
+COMMITS = {
+    "before": lambda service, records: (service.commit_offsets(), service.work(records)),
+    "auto": Service.work,
+    "after": lambda service, records: (service.work(records), service.commit_offsets()),
+    "transaction": Service.in_transaction,
+    "saved-before": lambda service, records: (service.save_offsets(records), service.work(records)),
+    "saved-after": lambda service, records: (service.work(records), service.save_offsets(records)),
+    "never": Service.work,
+    "fed-before": None,
+    "fed-after": None,
+}
+"""When the service confirms its input. `saved-` keeps the offsets in its own database, and `fed-`
+reads no topic."""
+
+
+def envelope(source):
+    return json.dumps({"error": "refused", "record": source.decode()})
+
+
+ERRORS = {
+    "ignore": lambda service, failed: None,
+    "skip": lambda service, failed: service.retry(failed, range(RETRIES), 0.05),
+    "slow-skip": lambda service, failed: service.retry(failed, range(4), PATIENCE_S / 4),
+    "forever": lambda service, failed: service.retry(failed, itertools.count(), 1),
+    "exit": lambda service, failed: os._exit(1),
+    "hang": lambda service, failed: threading.Event().wait(),
+    "hang-for-good": lambda service, failed: (Path("broken").touch(), threading.Event().wait()),
+    "abort-and-skip": lambda service, failed: service.give_up_transaction(),
+    "dead-letter": lambda service, failed: service.divert(failed, "dead"),
+    "envelope": lambda service, failed: service.divert(failed, "dead", envelope),
+    "first-dead-letter": lambda service, failed: service.divert(failed[:1], "dead"),
+    "error-topic": lambda service, failed: service.divert(failed, "dead", lambda _: "it failed"),
+    "requeue": lambda service, failed: (time.sleep(1), service.divert(failed, "in")),
+}
+"""What the service does with the writes that have failed."""
+
+
+def record(order, topic="out", **more):
+    value = json.dumps({"id": order["id"], "at": time.time(), **more})
+    return Write(topic, order["user"].encode(), value)
+
+
+def with_json_header(order):
+    """The keys of the header have another order when the order is processed a second time."""
+    fields = [("id", order["id"]), ("user", order["user"])]
+    restarted = Path(f"seen-{order['id']}")
+    header = json.dumps(dict(fields[::-1] if restarted.exists() else fields))
+    restarted.touch()
+    return [record(order)._replace(headers=(("trace", header),))]
+
+
+def in_two_steps(order):
+    """The service writes each order to its own input again, and its result after that."""
+    if "is_checked" in order:
+        return [record(order)]
+    return [Write("in", order["user"].encode(), json.dumps(order | {"is_checked": True}))]
+
+
+def running_total(service, order, *, is_kept):
+    user = order["user"]
+    if is_kept:
+        service.store(user, 1, "update set value = value + 1")
+        query = service.database.execute("select value from results where name = ?", (user,))
+        [(total,)] = query
+    else:
+        total = service.totals[user] = service.totals.get(user, 0) + 1
+    return [Write("out", user.encode(), json.dumps({"total": total}))]
+
+
+def to_outbox(service, order):
+    write = record(order)
+    service.database.execute("insert into outbox(key, value) values (?, ?)", write[1:3])
+
+
+REPLACE, ADD = "update set value = excluded.value", "update set value = value + excluded.value"
+
+SHAPES = {
+    "records": lambda service, order: [record(order)],
+    "pairs": lambda service, order: [record(order, step=step) for step in ("begun", "done")],
+    "equal-records": lambda service, order: [Write("out", order["user"].encode(), "paid")],
+    "json-header": lambda service, order: with_json_header(order),
+    "topics": lambda service, order: [record(order), record(order, "audit")],
+    "late-topic": lambda service, order: [record(order), record(order, "audit")],
+    "own-input": lambda service, order: in_two_steps(order),
+    "totals": lambda service, order: running_total(service, order, is_kept=True),
+    "memory-totals": lambda service, order: running_total(service, order, is_kept=False),
+    "rows": lambda service, order: service.store(None, order["id"]),
+    "unique-rows": lambda service, order: service.store(order["id"], order["user"]),
+    "upserts": lambda service, order: service.store(order["user"], f"order {order['id']}", REPLACE),
+    "rare-upserts": lambda service, order: (
+        service.store(order["user"], order["id"], REPLACE) if order["id"] % 8 == 2 else None
+    ),
+    "first-seen": lambda service, order: service.store(order["user"], "seen"),
+    "counters": lambda service, order: service.store(order["user"], 1, ADD),
+    "balances": lambda service, order: service.store(order["user"], order["amount"], ADD),
+    "outbox": to_outbox,
+}
+"""What the service makes of an order: writes to Kafka, or a change of its database. `late-topic`
+commits before it writes to `audit`."""
+
+
+def feed():
+    with socket.create_connection(("127.0.0.1", int(os.environ["PORT"]))) as connection:
+        connection.sendall(sys.stdin.buffer.read() + b"\n")
+        sys.exit(connection.recv(2) != b"ok")
+
+
+if __name__ == "__main__":
+    if sys.argv[1] == "feed":
+        feed()
+    elif sys.argv[1] == "state":
+        for row in database().execute("select * from results"):
+            print(*row, sep="|")
+    elif Path("broken").exists():
+        threading.Event().wait()
+    else:
+        Service(*sys.argv[1:]).run()
