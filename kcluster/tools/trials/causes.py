@@ -9,24 +9,36 @@ import msgspec
 
 from kcluster.wire.bus.monitoring import ClientConnection
 
+NAMELESS: Final = {
+    "aiokafka": "aiokafka",
+    "kafka-python": "kafka-python",
+    "kafkajs": "KafkaJS",
+    "roundrobinassigner": "KafkaJS",
+    "kafka-go": "kafka-go",
+    "sarama": "Sarama",
+}
+"""The libraries that send no software name, at least in their older releases."""
+
 LIBRARIES: Final = {
     "streamthread": "Kafka Streams",
     "apache-kafka-java": "Java",
     "librdkafka": "librdkafka",
     "confluent-kafka": "librdkafka",
-    "kafka-python": "kafka-python",
-    "kafkajs": "KafkaJS",
-    "roundrobinassigner": "KafkaJS",
-    "kafka-go": "kafka-go",
+    **NAMELESS,
     "kgo": "franz-go",
 }
 """Each library by a part of the name of its software (KIP-511), of its default client id, or of
 its default assignor."""
 
+SPRING: Final = "Spring Kafka"
+ON_JAVA: Final = {"spring-kafka": SPRING, "kafkamessagelistenercontainer": SPRING}
+"""Brokers cannot tell Spring Kafka from the Java client. Its jar may be on the command line, and
+its listener container logs each assignment."""
 
-def _library(*names: str) -> str:
+
+def _library(libraries: dict[str, str], *names: str) -> str:
     text = " ".join(names).lower()
-    return next((library for part, library in LIBRARIES.items() if part in text), "")
+    return next((library for part, library in libraries.items() if part in text), "")
 
 
 class Usage(msgspec.Struct, frozen=True):
@@ -41,11 +53,12 @@ class Usage(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, client: ClientConnection, names: Collection[str] = ()) -> Usage:
-        """`names` are the program's client ids and assignors. They identify a library that sends no
-        software name: the Writer of kafka-go has no client id, and that of KafkaJS is often set."""
-        library = _library(client.software, client.client_id)
-        if not library and not client.software:
-            library = _library(*names)
+        """`names` are the program's client ids and assignors, its command line and the start of its
+        output. They identify Spring Kafka, and a library that sends no software name: the Writer of
+        kafka-go has no client id, and that of KafkaJS is often set."""
+        library = _library(LIBRARIES, client.software, client.client_id)
+        if library == "Java" or not (library or client.software):
+            library = _library(ON_JAVA if library else NAMELESS, *names) or library
         software = f"{client.software} {client.software_version}".strip() or library
         return cls(
             library, software or "an unknown library", client.acks, client.is_idempotent,
@@ -77,72 +90,134 @@ class Cause(msgspec.Struct, frozen=True):
     """The same in the words of each library."""
     is_of_reader: bool = False
     """Whether the library of the consumer has the cure, and not that of the producer."""
+    needs_acks_all: bool = False
+    """Whether the cure makes the producer idempotent, which clients refuse with other acks."""
 
+    def cure_for(self, usages: Collection[Usage]) -> str:
+        """The cure in the words of the library that has the cause."""
+        readers = [each for each in usages if each.isolation_level]
+        writers = [each for each in usages if each.acks is not None]
+        # Kafka Streams and Spring Kafka sort after Java, as which they may also have been seen.
+        chosen = readers if self.is_of_reader else writers
+        library = max((each.library for each in chosen), default="")
+        cure = self.cures.get(library, self.cure)
+        if library == "Java" and library in self.cures:  # The program may still use Spring.
+            cure += f"; with {SPRING} instead: {self.cures[SPRING]}"
+        if self.needs_acks_all and any(each.acks != -1 for each in writers):
+            cure = f"{WEAK_ACKS.cure_for(usages)}; {cure}"
+        return cure
+
+
+# Spring's DefaultErrorHandler and DefaultAfterRollbackProcessor skip a record after ten attempts
+# (SeekUtils.DEFAULT_BACK_OFF). Without that limit, they would retry a malformed record for ever.
+_NO_SKIP: Final = (
+    "(new FixedBackOff()), since the default skips a record after ten attempts; name the"
+    " exceptions of malformed records in its addNotRetryableExceptions()"
+)
+_SAFE_COMMIT: Final = {
+    "librdkafka": "set enable.auto.commit=false; call flush(), end if a delivery report has an"
+    " error, and then commit()",
+    "Java": "set enable.auto.commit=false; call get() on the result of each send(), end at an"
+    " exception, and then commitSync()",
+    SPRING: "call get() on the result of each send() in the listener, and declare the bean"
+    f" DefaultErrorHandler{_NO_SKIP}",
+    "kafka-python": "set enable_auto_commit=False; call get() on the result of each send(), end at"
+    " an error, and then commit()",
+    "aiokafka": "set enable_auto_commit=False; write with await send_and_wait(), end at an error,"
+    " and then await commit()",
+    "KafkaJS": "await producer.send() in eachMessage, let its error leave eachMessage, and end the"
+    " process at the consumer's CRASH event",
+    "kafka-go": "read with FetchMessage, not ReadMessage; call WriteMessages without Async, end at"
+    " an error, and then CommitMessages",
+    "franz-go": "set kgo.DisableAutoCommit(); write with ProduceSync, end at an error, and then"
+    " CommitUncommittedOffsets",
+    "Sarama": "write with a SyncProducer, end at an error of SendMessage, and then MarkMessage",
+}
+"""Each of these cures both waits for a write and handles its error, because one without the other
+still loses records. The program has to end, or its next commit would cover the failed record."""
+
+_TRANSACTION: Final = {
+    "librdkafka": "set enable.auto.commit=false, and a transactional.id for each instance; write in"
+    " transactions, commit only with send_offsets_to_transaction(), and end at an error",
+    "Java": "set enable.auto.commit=false, and a transactional.id for each instance; write in"
+    " transactions, commit only with sendOffsetsToTransaction(), and end at an exception",
+    SPRING: "set a spring.kafka.producer.transaction-id-prefix for each instance, and replace the"
+    f" error handler with the bean DefaultAfterRollbackProcessor{_NO_SKIP}",
+    "Kafka Streams": "set processing.guarantee=exactly_once_v2",
+    # These two calls send no generation (KIP-447), so only the transactional id fences a zombie.
+    "aiokafka": "set enable_auto_commit=False, and a transactional_id for each input partition;"
+    " write in transactions, commit only with send_offsets_to_transaction(), and end at an error",
+    "Sarama": "set Producer.Idempotent = true, Net.MaxOpenRequests = 1, and a"
+    " Producer.Transaction.ID for each input partition; write in transactions, call"
+    " AddMessageToTxn in place of MarkMessage, and end at an error",
+    "kafka-go": "kafka-go has no transactional Writer; franz-go has GroupTransactSession",
+    "franz-go": "set a kgo.TransactionalID for each instance; write with ProduceSync between Begin"
+    " and End of a GroupTransactSession, and end the process at an error",
+}
 
 WEAK_ACKS: Final = Cause(
     "a write counts as done before all in-sync replicas have it",
     "write with acks=all",
     {
+        SPRING: "set spring.kafka.producer.acks=all",
+        **dict.fromkeys(("kafka-python", "aiokafka"), 'set acks="all"'),
         "KafkaJS": "send with acks: -1",
         "kafka-go": "set RequiredAcks: kafka.RequireAll in the Writer",
+        "franz-go": "set kgo.RequiredAcks(kgo.AllISRAcks())",
+        "Sarama": "set Producer.RequiredAcks = sarama.WaitForAll",
     },
 )
 EARLY_COMMIT: Final = Cause(
     "offsets are committed while results of their records are not stored yet",
-    "commit an offset only when the results of all records before it are stored",
-    {
-        "librdkafka": "set enable.auto.commit=false; call flush(), check the delivery reports,"
-        " and then commit()",
-        "Java": "wait for the result of each send() before the commit; in Spring, before the"
-        " listener returns",
-        "kafka-python": "set enable_auto_commit=False; call get() on the result of each send(),"
-        " and then commit()",
-        "KafkaJS": "await producer.send() before eachMessage returns",
-        "kafka-go": "use FetchMessage in place of ReadMessage, and CommitMessages after"
-        " WriteMessages",
-    },
+    "commit an offset only when the results of all records before it are stored, and end without a"
+    " commit when a write has failed",
+    _SAFE_COMMIT,
     is_of_reader=True,
 )
 EARLY_ANSWER: Final = Cause(
     "an input is acknowledged while its result is not stored yet",
     "wait until the broker has acknowledged the record, and report its error to the caller",
+    {
+        SPRING: "call get() on the result of send(), and report its exception to the caller",
+        "aiokafka": "write with await send_and_wait(), and report its error to the caller",
+        "Sarama": "write with a SyncProducer, and report the error of SendMessage to the caller",
+    },
 )
 IGNORED_ERROR: Final = Cause(
     "input is committed although the write of its result has failed",
-    "check the result of each write, and end without a commit when one has failed",
-    {
-        "librdkafka": "check each delivery report before commit(), with"
-        " enable.auto.commit=false; end at an error",
-        "Java": "call get() on the result of each send(), and do not commit after an exception",
-        "kafka-python": "call get() on the result of each send(), with enable_auto_commit=False;"
-        " end at an error",
-        "KafkaJS": "await producer.send(), let its error leave eachMessage, and end the process at"
-        " the consumer's CRASH event",
-        "kafka-go": "read with FetchMessage; at an error of WriteMessages, end without"
-        " CommitMessages",
-    },
+    "check the result of each write before the commit, and end without one when a write has failed",
+    _SAFE_COMMIT,
 )
 LATEST: Final = Cause(
     "without a committed offset, the program begins at the end of the log",
     "set auto.offset.reset=earliest",
     {
-        "kafka-python": 'set auto_offset_reset="earliest"',
+        SPRING: "set spring.kafka.consumer.auto-offset-reset=earliest",
+        **dict.fromkeys(("kafka-python", "aiokafka"), 'set auto_offset_reset="earliest"'),
         "KafkaJS": "subscribe with fromBeginning: true",
         "kafka-go": "set StartOffset: kafka.FirstOffset in the ReaderConfig",
+        "franz-go": "begin at kgo.NewOffset().AtStart() in place of AtEnd()",
+        "Sarama": "set Consumer.Offsets.Initial = sarama.OffsetOldest",
     },
     is_of_reader=True,
 )
 NO_IDEMPOTENCE: Final = Cause(
     "the broker cannot tell a batch that is sent again from a new one",
-    "use an idempotent producer (enable.idempotence=true)",
+    "set enable.idempotence=true, and leave retries and the requests in flight at their defaults",
     {
-        "librdkafka": "set enable.idempotence=true",
-        "kafka-python": "set enable_idempotence=True",
+        SPRING: "set spring.kafka.producer.properties.enable.idempotence=true",
+        # After a refused batch, the idempotent producers of these two fail later sends as well.
+        **dict.fromkeys(
+            ("kafka-python", "aiokafka"), "set enable_idempotence=True, and end when a send fails"
+        ),
         # With concurrent sends, its idempotent producer still reorders records, and loses some.
         "KafkaJS": "create the producer with idempotent: true, and await each send() before the"
         " next",
         "kafka-go": "kafka-go has no idempotent producer; franz-go has one by default",
+        "franz-go": "leave out kgo.DisableIdempotentWrite()",
+        "Sarama": "set Producer.Idempotent = true and Net.MaxOpenRequests = 1",  # Config.Validate
     },
+    needs_acks_all=True,
 )
 OUT_OF_TURN: Final = Cause(
     "the program writes a result after later ones of its key, as when it repeats a failed write",
@@ -151,36 +226,41 @@ OUT_OF_TURN: Final = Cause(
 )
 REPLAY: Final = Cause(
     "input whose offset was not committed is processed again",
-    "write results and offsets in one transaction",
-    {
-        "Kafka Streams": "set processing.guarantee=exactly_once_v2",
-        "kafka-go": "kafka-go has no transactional Writer; franz-go has GroupTransactSession",
-        "franz-go": "write results and offsets in one transaction, with GroupTransactSession",
-    },
+    "turn automatic commits off, write results and offsets in one transaction, and end at an error",
+    _TRANSACTION,
+    needs_acks_all=True,
 )
 REPLAY_TO_STATE: Final = Cause(
     REPLAY.text, "store each result under a unique key, as with INSERT ... ON CONFLICT"
 )
 OUTSIDE: Final = Cause(
-    "the transaction has the results, but not the offsets of their input",
-    "commit the offsets with sendOffsetsToTransaction, and not with the consumer",
-    {"librdkafka": "call send_offsets_to_transaction() in place of the consumer's commit()"},
+    "the transaction has the results, but not the offsets of their input", REPLAY.cure, _TRANSACTION
 )
 UNCOMMITTED: Final = Cause(
     "the consumer is given records of aborted transactions",
     "set isolation.level=read_committed",
     {
-        "kafka-python": 'set isolation_level="read_committed"',
+        SPRING: "set spring.kafka.consumer.isolation-level=read-committed",
+        **dict.fromkeys(("kafka-python", "aiokafka"), 'set isolation_level="read_committed"'),
         "KafkaJS": "leave out readUncommitted: true",
         "kafka-go": "kafka-go delivers them also with ReadCommitted; use franz-go with"
         " kgo.FetchIsolationLevel(kgo.ReadCommitted())",
         "franz-go": "set kgo.FetchIsolationLevel(kgo.ReadCommitted())",
+        "Sarama": "set Consumer.IsolationLevel = sarama.ReadCommitted",
     },
     is_of_reader=True,
 )
 MALFORMED: Final = Cause(
     "the program does not get past a record that it cannot read",
-    "catch the error for that one record, and skip it or write it to a dead-letter topic",
+    "decode each record where you can catch its error, and skip it or write it to a dead-letter"
+    " topic",
+    {
+        SPRING: "wrap the deserializer in ErrorHandlingDeserializer, and name the listener's own"
+        " exceptions for such records in addNotRetryableExceptions() of the error handler",
+        "Kafka Streams": "set deserialization.exception.handler to LogAndContinueExceptionHandler,"
+        " and catch the error where the topology itself decodes a value",
+    },
+    is_of_reader=True,
 )
 TAKES_OTHERS: Final = Cause(
     "the program drops other records together with one that it cannot read", MALFORMED.cure
@@ -189,7 +269,11 @@ HANGS: Final = Cause(
     "the program runs on, but commits nothing more",
     "end the process after an error from which its client does not recover, so that it is"
     " restarted",
-    {"KafkaJS": "end the process at the consumer's CRASH event, so that it is restarted"},
+    {
+        "KafkaJS": "end the process at the consumer's CRASH event, so that it is restarted",
+        "Sarama": "read Errors() of each AsyncProducer, which blocks otherwise, and end the process"
+        " at an error, so that it is restarted",
+    },
     is_of_reader=True,
 )
 ENDS: Final = Cause("the program ends each time that it starts", "see what it printed")
@@ -224,10 +308,7 @@ def explain(cause: Cause, usages: Collection[Usage], is_share_group: bool) -> tu
         cause = IN_SHARE_GROUP.get((REPLAY if cause is OUTSIDE else cause).text, cause)
     readers = [each for each in usages if each.isolation_level]
     writers = [each for each in usages if each.acks is not None]
-    library = max(
-        (each.library for each in (readers if cause.is_of_reader else writers)), default=""
-    )
     clients = {each.reads for each in readers} if cause is UNCOMMITTED else set()
     if cause in (WEAK_ACKS, NO_IDEMPOTENCE, REPLAY, OUTSIDE):
         clients = {each.writes for each in writers}
-    return "; ".join([cause.text, *sorted(clients)]), cause.cures.get(library, cause.cure)
+    return "; ".join([cause.text, *sorted(clients)]), cause.cure_for(usages)

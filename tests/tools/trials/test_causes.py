@@ -29,7 +29,7 @@ def cause_of(trial: str, kind: Kind, usage: causes.Usage) -> causes.Cause:
         ("billing", "", ["billing", "RoundRobinAssigner"], "KafkaJS"),
         ("billing", "", ["billing", "roundrobin"], ""),
         ("billing", "kgo", [GO_READER], "franz-go"),
-        ("billing", "sarama", [GO_READER], ""),
+        ("billing", "sarama", [GO_READER], "Sarama"),
         ("rdkafka", "confluent-kafka-go", [], "librdkafka"),
         ("app-StreamThread-1-producer", "apache-kafka-java", [], "Kafka Streams"),
     ],

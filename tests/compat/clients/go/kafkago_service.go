@@ -1,5 +1,4 @@
-// A service with kafka-go for `test_services.py`. Its argument is "right" or "wrong". The wrong one
-// leaves RequiredAcks at its default, which is acks=0.
+// A service with kafka-go. Its arguments are the cures that it applies (`services.py`).
 package main
 
 import (
@@ -7,23 +6,37 @@ import (
 	"encoding/json"
 	"log"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/segmentio/kafka-go"
 )
 
+func has(cure string) bool { return slices.Contains(os.Args, cure) }
+
 func main() {
 	ctx, brokers := context.Background(), strings.Split(os.Getenv("KAFKA_BOOTSTRAP_SERVERS"), ",")
-	reader := kafka.NewReader(kafka.ReaderConfig{Brokers: brokers, GroupID: "billing", Topic: "orders"})
+	reading := kafka.ReaderConfig{
+		Brokers: brokers, GroupID: "billing", Topic: "orders", StartOffset: kafka.LastOffset,
+	}
+	if has("earliest") {
+		reading.StartOffset = kafka.FirstOffset
+	}
+	reader := kafka.NewReader(reading)
 	writer := &kafka.Writer{
 		Addr: kafka.TCP(brokers...), Topic: "invoices", Balancer: &kafka.Hash{}, BatchSize: 1,
+		RequiredAcks: kafka.RequireOne, Async: !has("commit"),
 	}
-	if os.Args[1] == "right" {
+	if has("acks") {
 		writer.RequiredAcks = kafka.RequireAll
 	}
+	read := reader.ReadMessage
+	if has("commit") {
+		read = reader.FetchMessage
+	}
 	for {
-		message, err := reader.FetchMessage(ctx)
+		message, err := read(ctx)
 		if err != nil {
 			log.Fatal(err)
 		}
@@ -36,8 +49,10 @@ func main() {
 				log.Fatal(err)
 			}
 		}
-		if err := reader.CommitMessages(ctx, message); err != nil {
-			log.Fatal(err)
+		if has("commit") {
+			if err := reader.CommitMessages(ctx, message); err != nil {
+				log.Fatal(err)
+			}
 		}
 	}
 }

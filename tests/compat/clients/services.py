@@ -1,0 +1,64 @@
+"""A small service for each client library, and the way to run `kcluster test-app` on it.
+
+Each service reads `orders` and writes `invoices`. Without arguments it has the usual bugs: it
+writes with acks=1 and without idempotence, commits without waiting for its writes, begins at the
+end of the log, and reads uncommitted records. Each argument applies one cure as `test-app` prints
+it: "acks", "idempotence", "commit", "earliest", "isolation", "malformed" or "transaction". A
+service lacks a bug whose cure has no words of its library.
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from collections.abc import Iterable
+from dataclasses import replace
+from pathlib import Path
+
+import msgspec
+
+from kcluster.tools.trials.report import Report
+from tests.compat.clients import install
+from tests.compat.clients.releases import RELEASES, Release
+
+LATEST = {release.client: release for release in RELEASES}
+STARTERS = tuple(
+    f"org.springframework.boot:spring-boot-starter-{name}:4.0.0" for name in ("kafka", "jackson")
+)
+STREAMS = ("org.apache.kafka:kafka-streams:4.4.0", "org.slf4j:slf4j-nop:1.7.36")
+SERVICES = {
+    "librdkafka": replace(LATEST["confluent-kafka"], program="python/confluent_service.py"),
+    "kafka-python": replace(LATEST["kafka-python"], program="python/kafkapython_service.py"),
+    "aiokafka": replace(LATEST["aiokafka"], program="python/aio_service.py"),
+    "Java": replace(LATEST["Java"], program="java/JavaService.java"),
+    "Spring Kafka": Release("Spring Boot", "4.0.0", "java/SpringService.java", STARTERS),
+    "Kafka Streams": Release("Kafka Streams", "4.4.0", "java/StreamsService.java", STREAMS),
+    "KafkaJS": replace(LATEST["KafkaJS"], program="node/kafkajs_service.mjs"),
+    "kafka-go": replace(LATEST["kafka-go"], program="go/kafkago_service.go"),
+    "franz-go": replace(LATEST["franz-go"], program="go/franz_service.go"),
+    "Sarama": replace(LATEST["Sarama"], program="go/sarama_service.go"),
+}
+"""By the name that `causes.py` has for the library."""
+
+ORDERS, USERS, AMOUNTS = 200, 19, 50
+
+
+def write_records(file: Path, records: Iterable[tuple[str, object]]) -> None:
+    lines = [json.dumps({"key": key, "value": value}) for key, value in records]
+    file.write_text("".join(f"{line}\n" for line in lines))
+
+
+def tried(library: str, cures: str, folder: Path, *options: str) -> tuple[int, Report]:
+    """The exit code and the report of `test-app`. `cures` has the arguments of the service."""
+    orders = (
+        (f"user-{number % USERS}", {"id": number, "amount": number * 7 % AMOUNTS})
+        for number in range(ORDERS)
+    )
+    write_records(folder / "orders.jsonl", orders)
+    options += ("--input", "orders=orders.jsonl", "--topic", "invoices", "-o", "json")
+    program = [*install.command(SERVICES[library]), *cures.split()]
+    command = [sys.executable, "-m", "kcluster.cli.main", "test-app", *options, "--", *program]
+    done = subprocess.run(command, cwd=folder, stdout=subprocess.PIPE, text=True, check=False)
+    print(done.stdout)  # pytest shows it when the test fails.
+    return done.returncode, msgspec.json.decode(done.stdout, type=Report)

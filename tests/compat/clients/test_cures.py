@@ -1,0 +1,181 @@
+"""The cures of `kcluster test-app` work as printed, in a real service of each library.
+
+A service with a bug gets the finding and the cure of its library. With the argument that applies
+this cure (`services.py`), the same trial no longer has the finding. One run tests several cures.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+
+import pytest
+
+from kcluster.tools.trials import causes
+from kcluster.tools.trials.causes import SPRING, Cause
+from kcluster.tools.trials.report import Finding, Report
+from kcluster.tools.trials.results import Kind
+from tests.compat.clients import install
+from tests.compat.clients.services import AMOUNTS, tried, write_records
+
+pytestmark = [
+    pytest.mark.clients,
+    pytest.mark.timeout(2 * install.INSTALL_S),
+    pytest.mark.usefixtures("live_home"),
+]
+
+BUGS = {
+    "hold-one": (Kind.LOST, causes.EARLY_COMMIT, "commit"),
+    "lost-answer": (Kind.DUPLICATES, causes.NO_IDEMPOTENCE, "idempotence"),
+    "leader": (Kind.LOST, causes.WEAK_ACKS, "acks"),
+    "first-commit": (Kind.LOST, causes.LATEST, "earliest"),
+    "aborted": (Kind.ABORTED, causes.UNCOMMITTED, "isolation"),
+}
+"""For each trial: its finding, the cause, and the argument that applies the cure."""
+
+TRIALS = {
+    "librdkafka": ["hold-one", "lost-answer"],
+    "kafka-python": [*BUGS],
+    "aiokafka": [*BUGS],
+    "Java": ["hold-one", "lost-answer"],
+    SPRING: ["hold-one", "lost-answer", "leader", "aborted"],
+    "KafkaJS": [*BUGS],
+    "kafka-go": ["hold-one", "leader", "first-commit"],  # Its other cures advise franz-go.
+    "franz-go": [*BUGS],
+    "Sarama": [*BUGS],
+}
+"""The trials whose cures are tested with each library."""
+
+TRANSACTIONAL = [library for library in TRIALS if library in causes.REPLAY.cures]
+TRANSACTIONAL.remove("kafka-go")
+
+STUCK_AFTER = ("--timeout", "30s")
+
+
+def run(library: str, cures: str, trials: Iterable[str], folder: Path, *options: str) -> Report:
+    """Run these trials, each of which has to be provoked. `leader` adds the broker it needs."""
+    chosen = [word for trial in trials for word in ("--trial", trial)]
+    _, report = tried(library, cures, folder, "--brokers", "1", *chosen, *options)
+    assert not report.problem
+    assert not [each.reason for each in report.trials if each.reason]
+    return report
+
+
+def findings(report: Report, trial: str) -> dict[Kind, Finding]:
+    (found,) = [each.findings for each in report.trials if each.name == trial]
+    return {each.kind: each for each in found}
+
+
+def check_cure(finding: Finding, cause: Cause, library: str) -> None:
+    assert finding.cause.startswith(cause.text)
+    assert cause.cures.get(library, cause.cure) in finding.cure
+    assert (f"with {SPRING}" in finding.cure) == (library == "Java" and library in cause.cures)
+
+
+def all_cures(library: str) -> str:
+    """The cures of the library's trials, and two that are right for every service."""
+    return " ".join({"acks", "earliest", *(BUGS[trial][2] for trial in TRIALS[library])})
+
+
+@pytest.mark.parametrize("library", TRIALS)
+def test_each_bug_gets_the_cure_of_its_library(library: str, tmp_path: Path) -> None:
+    report = run(library, "", TRIALS[library], tmp_path)
+    assert report.verdict == "broken"
+    for trial in TRIALS[library]:
+        kind, cause, _ = BUGS[trial]
+        finding = findings(report, trial)[kind]
+        check_cure(finding, cause, library)
+        if cause is causes.NO_IDEMPOTENCE:
+            acks = causes.WEAK_ACKS
+            assert finding.cure.startswith(acks.cures.get(library, acks.cure))
+
+
+@pytest.mark.parametrize("library", TRIALS)
+def test_the_cures_remove_their_findings_and_lead_into_no_loss(
+    library: str, tmp_path: Path
+) -> None:
+    trials = [*TRIALS[library], "refuse"]
+    trials += ["no-commit"] if library in TRANSACTIONAL else []
+    trials += ["garbage"] if library == SPRING else []  # Its cure ends the skipping of records.
+    report = run(library, all_cures(library), trials, tmp_path)
+    assert report.verdict == "ok"
+    for trial in trials:
+        may_repeat = trial not in ("lost-answer", "aborted")
+        assert findings(report, trial).keys() <= ({Kind.DUPLICATES} if may_repeat else set())
+    if library in TRANSACTIONAL:
+        check_cure(findings(report, "no-commit")[Kind.DUPLICATES], causes.REPLAY, library)
+
+
+@pytest.mark.parametrize("library", TRANSACTIONAL)
+def test_a_transaction_removes_the_duplicates_and_leads_into_no_loss(
+    library: str, tmp_path: Path
+) -> None:
+    trials = ["no-commit", "refuse", *(["garbage"] if library == SPRING else [])]
+    report = run(library, f"{all_cures(library)} transaction", trials, tmp_path)
+    assert {each.outcome for each in report.trials} == {"same"}
+
+
+@pytest.mark.parametrize(
+    ("library", "bug", "trial", "kind", "cause"),
+    [
+        (SPRING, "get", "refuse", Kind.LOST, causes.IGNORED_ERROR),
+        (SPRING, "get retry", "garbage", Kind.STUCK, causes.MALFORMED),
+        ("KafkaJS", "await", "refuse", Kind.STUCK, causes.HANGS),
+    ],
+    ids=["Spring skips", "Spring never skips", "KafkaJS runs on"],
+)
+def test_half_of_a_cure_is_told_the_rest(
+    library: str, bug: str, trial: str, kind: Kind, cause: Cause, tmp_path: Path
+) -> None:
+    """The test of all cures of the library shows that the rest removes the finding."""
+    report = run(library, f"acks earliest {bug}", [trial], tmp_path, *STUCK_AFTER)
+    check_cure(findings(report, trial)[kind], cause, library)
+
+
+def test_spring_begins_at_the_start_of_the_log_with_its_cure(tmp_path: Path) -> None:
+    """Only automatic commits have this bug, because the listener container commits its position
+    before it reads."""
+    report = run(SPRING, "acks auto", ["first-commit"], tmp_path)
+    check_cure(findings(report, "first-commit")[Kind.LOST], causes.LATEST, SPRING)
+    report = run(SPRING, "acks auto earliest", ["first-commit"], tmp_path)
+    assert not findings(report, "first-commit")
+
+
+def test_spring_gets_past_a_record_that_its_deserializer_refuses(tmp_path: Path) -> None:
+    cures = f"{all_cures(SPRING)} json"
+    report = run(SPRING, cures, ["garbage"], tmp_path, *STUCK_AFTER)
+    check_cure(findings(report, "garbage")[Kind.STUCK], causes.MALFORMED, SPRING)
+    assert not findings(run(SPRING, f"{cures} malformed", ["garbage"], tmp_path), "garbage")
+
+
+def test_the_cures_of_kafka_streams_work(tmp_path: Path) -> None:
+    library, trials = "Kafka Streams", ["no-commit", "garbage"]
+    report = run(library, "", trials, tmp_path)
+    check_cure(findings(report, "no-commit")[Kind.DUPLICATES], causes.REPLAY, library)
+    check_cure(findings(report, "garbage")[Kind.CRASH_LOOP], causes.MALFORMED, library)
+    report = run(library, "transaction malformed", trials, tmp_path)
+    assert [each.outcome for each in report.trials] == ["same", "same"]
+
+
+def test_a_foreign_key_join_of_kafka_streams_passes(tmp_path: Path) -> None:
+    """Its internal topics have names in capitals, and their records are no results."""
+    write_records(tmp_path / "prices.jsonl", ((f"{n}", f"{n * 100}") for n in range(AMOUNTS)))
+    options = ["--lookup", "prices=prices.jsonl", "--brokers", "1"]
+    options += ["--trial", "hold-one", "--trial", "no-commit"]
+    code, report = tried("Kafka Streams", "join", tmp_path, *options)
+    assert [each.name for each in report.outputs] == ["invoices"]
+    assert (code, report.verdict) == (0, "ok")
+
+
+def test_transactions_of_sarama_that_stop_for_good_are_compared_after_a_restart(
+    tmp_path: Path,
+) -> None:
+    """The death of a leader outlasts the retries of the producer, whose error nobody reads."""
+    cures = "acks earliest isolation transaction"
+    options = ["--trial", "leader", "--expect", "exactly-once", *STUCK_AFTER]
+    code, report = tried("Sarama", cures, tmp_path, *options)
+    assert (code, report.verdict) == (0, "ok")
+    assert findings(report, "leader").keys() == {Kind.STUCK}
+    check_cure(findings(report, "leader")[Kind.STUCK], causes.HANGS, "Sarama")
+    code, report = tried("Sarama", f"{cures} errors", tmp_path, *options)
+    assert (code, [each.outcome for each in report.trials]) == (0, ["same"])
