@@ -99,7 +99,7 @@ test-long: $(TEST_READY)
 
 # `kcluster test-app` on each service of tests/live/trials/catalogue.py. They mostly wait.
 test-catalogue: $(TEST_READY)
-	$(PY) -m pytest -n 8 --maxschedchunk 1 -m "catalogue" tests/live/trials
+	$(PY) -m pytest -n 10 --maxschedchunk 1 -m "catalogue" tests/live/trials
 
 test-java: $(TEST_READY)
 	$(PY) -m pytest -n 0 -m "java"

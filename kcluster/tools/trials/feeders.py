@@ -51,6 +51,10 @@ class TopicFeeder:
         """In each partition, the first offset of the last portion that has a record there."""
         self._ends: dict[TopicPartition, int] = {}
         self.groups: list[Group] = []
+        self.position: dict[tuple[str, TopicPartition], int] = {}
+        """The highest offsets that were committed, by group and partition, or -1. A zombie may
+        commit a lower one later. Records that the program has written to its own input do not
+        count, because they may never end."""
         self.offsets: dict[TopicPartition, set[int]] = {tp: set() for tp in self._all()}
         """The offsets that the feeder has used. The program has written all others itself."""
         self.expects_commits = True
@@ -113,6 +117,15 @@ class TopicFeeder:
         """A program may take a new group at each start, so those without members do not count."""
         groups = self._cluster.own_admin.describe_groups()
         self.groups = [group for group in groups if group.is_active] or groups
+        self.position = {
+            (group.group, tp): min(
+                max(each.committed or -1, self.position.get((group.group, tp), -1)),
+                self._ends.get(tp, sys.maxsize),
+            )
+            for group in self.groups
+            for each in group.partitions
+            for tp in [TopicPartition(each.topic, each.partition)]
+        }
 
     def why_not_ready(self, clients: dict[int, list[ClientConnection]]) -> str:
         """Empty when the program reads all partitions. One that begins at the end of the log would
@@ -140,17 +153,6 @@ class TopicFeeder:
     @property
     def is_share_group(self) -> bool:
         return any(group.type == SHARE for group in self.groups)
-
-    @property
-    def position(self) -> dict[tuple[str, TopicPartition], int]:
-        """The committed offsets, by group and partition. -1 where a member has committed none. What
-        the program has written to its own input does not count, because that may never end."""
-        return {
-            (group.group, tp): min(each.committed or -1, self._ends.get(tp, sys.maxsize))
-            for group in self.groups
-            for each in group.partitions
-            for tp in [TopicPartition(each.topic, each.partition)]
-        }
 
     @property
     def has_commits(self) -> bool:

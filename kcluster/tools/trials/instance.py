@@ -27,6 +27,8 @@ END_S: Final = 10.0
 OUTPUT_BYTES: Final = 4_000
 OUTPUT_LINES: Final = 8
 """How much of the end of the program's output is shown."""
+BEGINNING_BYTES: Final = 32_000
+"""How much of the start of the output is searched for the name of a framework."""
 
 
 class Instance:
@@ -99,6 +101,13 @@ class Instance:
             what = f"the command of {option} ended with exit code {shell_status(done.returncode)}"
             raise Unhealthy(what, "\n".join(_last_lines(done.stderr or done.stdout)))
         return done.stdout.decode(errors="replace")
+
+    def beginning(self) -> str:
+        """The start of what the program has printed."""
+        if not self._log.exists():
+            return ""
+        with self._log.open("rb") as log:
+            return log.read(BEGINNING_BYTES).decode(errors="replace")
 
     def output(self) -> list[str]:
         """The last lines that the program has printed."""

@@ -103,7 +103,9 @@ class Recovery(msgspec.Struct):
         if Kind.LOST not in self._read():
             return True
         late_s = max(LATE_S, run.plan.settle)
-        run.note(f"results are missing; they may still come for {late_s:g} s, or for --settle")
+        run.note(
+            f"results are missing; late ones get {late_s:g} s, and a longer --settle gives more"
+        )
         deadline_s = time.monotonic() + late_s
         while time.monotonic() < deadline_s and Kind.LOST in self._read():
             run.wait(bool, min(run.plan.settle, LATE_S))

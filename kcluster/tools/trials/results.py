@@ -133,6 +133,9 @@ class Output(msgspec.Struct, frozen=True):
     only shrinks, and 0 for other fields. Empty if the results are no rows."""
     earlier: frozenset[Mark] = frozenset()
     """Rows that the references had before their end, and that only a loss can bring back."""
+    increments: frozenset[tuple[object, str, float]] = frozenset()
+    """(row, field, amount) for each number that the single record of a trial changes. A total that
+    equals its amount has forgotten all earlier input."""
 
     def mark(self, result: Result) -> Mark:
         return frozenset(item for item in result.fields.items() if item[0] in self.stable)
@@ -146,7 +149,9 @@ class Output(msgspec.Struct, frozen=True):
     def is_behind(self, result: Result, wanted: Result) -> bool:
         """Whether a value of a row lacks input that the wanted value has."""
         steps = (trend * _step(result, wanted, field) for field, trend in self.trends.items())
-        return self.mark(result) in self.earlier or any(step > 0 for step in steps)
+        totals = {(self.row(result), field, _number(result, field)) for field in self.trends}
+        is_earlier = self.mark(result) in self.earlier or totals & self.increments
+        return bool(is_earlier) or any(step > 0 for step in steps)
 
     def expecting(self, results: list[Result]) -> Output:
         """This output, with the results that a reference has for another input."""
@@ -157,7 +162,18 @@ class Output(msgspec.Struct, frozen=True):
         that is still as it was before has then lost that record."""
         before = self.expecting(before).results
         earlier = self.marks(before).keys() - self.marks(self.results).keys()
-        return replace(with_history(self, [before, self.results]), earlier=frozenset(earlier))
+        output = with_history(self, [before, self.results])
+        old = {output.row(result): result for result in before}
+        increments = {
+            (row, field, total - previous)
+            for result in self.results
+            if (row := output.row(result)) in old
+            for field in output.trends
+            # A duplicate leads from a total of 0 to the amount too.
+            if (total := _number(result, field)) and (previous := _number(old[row], field))
+            if total != previous
+        }
+        return replace(output, earlier=frozenset(earlier), increments=frozenset(increments))
 
     def marks(self, results: Iterable[Result]) -> Counter[Mark]:
         return Counter(map(self.mark, results))
@@ -263,18 +279,24 @@ def with_history(output: Output, history: Sequence[list[Result]]) -> Output:
 
 def _step(old: Result, new: Result, field: str) -> int:
     """1 if the field is a number that has grown, -1 if it has shrunk, and otherwise 0."""
+    before, after = _number(old, field), _number(new, field)
+    return 0 if before is None or after is None else (after > before) - (after < before)
+
+
+def _number(result: Result, field: str) -> float | None:
     with contextlib.suppress(KeyError, ValueError):
-        before, after = (float(result.fields[field].strip("' ")) for result in (old, new))
-        return (after > before) - (after < before)
-    return 0
+        return float(result.fields[field].strip("' "))
+    return None
 
 
 def _aggregates(last: Output, references: Sequence[list[Result]]) -> bool:
     """Whether many results differ before the last ones, in the fields in which these agree. If only
-    a few do, the program may just drop records."""
+    a few do, the program may just drop records, unless they are repetitions of equal values, as a
+    foreign-key join of Kafka Streams writes them."""
     first, second = (last.marks(results) for results in references[:2])
     differing = (first - second).total() + (second - first).total()
-    return differing >= INTERMEDIATE * (first.total() + second.total())
+    has_repetitions = first != second and first.keys() == second.keys()
+    return has_repetitions or differing >= INTERMEDIATE * (first.total() + second.total())
 
 
 def _output(

@@ -284,8 +284,13 @@ class Run:
         while True:
             exit_code = self.instance.exit_code
             self.refresh()
-            has_more = not self.feeder.is_confirmed and self.feeder.position != self._started_at
-            if self.setup.is_job and exit_code == 0 and has_more:
+            has_advanced = self.feeder.position != self._started_at
+            if (
+                self.setup.is_job
+                and exit_code == 0
+                and has_advanced
+                and not self.feeder.is_confirmed
+            ):
                 self._run_again()  # A job may take a limited number of records in each run.
                 continue
             if is_over():
@@ -330,7 +335,8 @@ class Run:
             connections = [*itertools.chain(producers.values(), *self.cluster.clients().values())]
             self._names |= {each.client_id for each in connections}
             self._names |= {group.protocol for group in self.feeder.groups}
-            self.usages |= {Usage.of(each, self._names) for each in connections}
+            names = [*self._names, *self.plan.program, self.instances[0].beginning()]
+            self.usages |= {Usage.of(each, names) for each in connections}
 
     def writers(self, topic: str) -> set[str]:
         """The client ids with which the program has written to a topic."""

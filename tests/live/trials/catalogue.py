@@ -58,6 +58,7 @@ CATALOGUE = [
     Entry("before exit own-input", BROKEN, "hold-one", "lost"),
     # Totals that only the memory has begin at 0 again, although their input is committed.
     Entry("after exit memory-totals", BROKEN, "hold-one", "lost", LAST),
+    Entry("after exit memory-balances", BROKEN, "hold-one", "lost", LAST),
     # A service that commits after a failed write loses its result.
     Entry("after ignore records", BROKEN, "refuse", "lost", **ALL),
     Entry("after skip records", BROKEN, "refuse", "lost", **ALL),

@@ -21,7 +21,16 @@ pytestmark = [pytest.mark.live, pytest.mark.timeout(600), pytest.mark.usefixture
 
 LONG = [pytest.mark.long, pytest.mark.catalogue]
 ORDERS, USERS = 60, 7
-IN_DATABASE = ("rows", "upserts", "first-seen", "counters", "balances")
+IN_DATABASE = (
+    "rows",
+    "unique-rows",
+    "upserts",
+    "rare-upserts",
+    "first-seen",
+    "counters",
+    "balances",
+)
+"""The shapes whose results are in a database."""
 
 
 def check(entry: Entry, trials: list[str], folder: Path) -> None:
@@ -38,7 +47,7 @@ def check(entry: Entry, trials: list[str], folder: Path) -> None:
         options += ["--input", "orders.jsonl", "--feed", f"{helper} feed"]
     else:
         options += ["--input", "in=orders.jsonl"]
-    if shape.endswith(IN_DATABASE):
+    if shape in IN_DATABASE:
         options += ["--state", f"{helper} state"]
     if trials and "leader" not in trials:
         options += ["--brokers", "1"]

@@ -94,6 +94,11 @@ def test_a_program_that_ends_at_once_gets_no_verdict_and_its_output_is_shown() -
     assert "no license" in done.stdout
 
 
+def test_a_command_that_a_shell_does_not_find_is_named_as_the_cause() -> None:
+    report = verdict(10, "-i orders=orders --jobs 1", "sh", "-c", "no-such-service")
+    assert "did not find a command" in report["hint"]
+
+
 SPAWNS = """
 import os, signal, sys
 signal.signal(signal.SIGTERM, signal.SIG_IGN)

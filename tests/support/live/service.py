@@ -286,14 +286,14 @@ def in_two_steps(order):
     return [Write("in", order["user"].encode(), json.dumps(order | {"is_checked": True}))]
 
 
-def running_total(service, order, *, is_kept):
+def running_total(service, order, *, is_kept, amount=1):
     user = order["user"]
     if is_kept:
-        service.store(user, 1, "update set value = value + 1")
+        service.store(user, amount, ADD)
         query = service.database.execute("select value from results where name = ?", (user,))
         [(total,)] = query
     else:
-        total = service.totals[user] = service.totals.get(user, 0) + 1
+        total = service.totals[user] = service.totals.get(user, 0) + amount
     return [Write("out", user.encode(), json.dumps({"total": total}))]
 
 
@@ -314,6 +314,9 @@ SHAPES = {
     "own-input": lambda service, order: in_two_steps(order),
     "totals": lambda service, order: running_total(service, order, is_kept=True),
     "memory-totals": lambda service, order: running_total(service, order, is_kept=False),
+    "memory-balances": lambda service, order: running_total(
+        service, order, is_kept=False, amount=order["amount"]
+    ),
     "rows": lambda service, order: service.store(None, order["id"]),
     "unique-rows": lambda service, order: service.store(order["id"], order["user"]),
     "upserts": lambda service, order: service.store(order["user"], f"order {order['id']}", REPLACE),

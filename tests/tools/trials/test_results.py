@@ -329,6 +329,19 @@ def test_a_balance_that_also_shrinks_is_behind_only_if_it_lacks_the_single_recor
     assert found(output, rows(7, 11)) == {Kind.WRONG_TOTALS: 2}
 
 
+def test_a_balance_that_has_only_the_single_record_has_forgotten_the_others() -> None:
+    output = of_rows(rows(-7)).following(rows(-10))
+    assert found(output, rows(3)) == {Kind.LOST: 1}
+    assert found(output, rows(-4)) == {Kind.WRONG_TOTALS: 1}
+
+
+def test_references_that_differ_only_in_repetitions_are_compared_by_last_values() -> None:
+    run = [result(f"k{n}", {"id": n}) for n in range(COUNT)]
+    output = learned(run, [*run, run[3]])
+    assert output.by_last_value
+    assert found(output, run[1:]) == {Kind.LOST: 1}
+
+
 def test_a_text_is_behind_if_the_row_had_it_earlier() -> None:
     output = of_rows(rows("new", "new"), rows("paid", "sent"))
     assert found(output, rows("new", "other")) == {Kind.LOST: 1, Kind.WRONG_TOTALS: 1}
