@@ -67,9 +67,11 @@ class Scripted:
             written=["audit", "out"] if setup.plan.outputs else ["out"],
         )  # fmt: skip
 
-    def run_trial(self, _: object, trial: Trial, portions: object, tried: Tried, **__: object):
+    def run_trial(self, experiment: Any, trial: Trial, portions: object, tried: Tried, **_: object):
         self.started.append(trial.name)
-        fields = next(self.tries.get(trial.name, iter(())), {})
+        # Unless the results are equal, the run with a single record has no script of its own.
+        is_scripted = not trial.is_single or experiment.reference.covering
+        fields = next(self.tries.get(trial.name, iter(())), {}) if is_scripted else {}
         if isinstance(fields, Exception):
             raise fields
         tried.report = replace(tried.report, steps=[Step(1, "it is killed")])

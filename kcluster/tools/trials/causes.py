@@ -233,6 +233,10 @@ REPLAY: Final = Cause(
 REPLAY_TO_STATE: Final = Cause(
     REPLAY.text, "store each result under a unique key, as with INSERT ... ON CONFLICT"
 )
+WRITTEN_AGAIN: Final = Cause(
+    "after a restart, the program writes stored results again, as the relay of an outbox does",
+    "give each result an id, by which its readers recognise a repetition",
+)
 OUTSIDE: Final = Cause(
     "the transaction has the results, but not the offsets of their input", REPLAY.cure, _TRANSACTION
 )

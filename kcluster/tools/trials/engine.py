@@ -165,6 +165,7 @@ def _run_trial(
         kept = run.cluster.name if is_kept else ""
         tried.report = replace(tried.report, steps=run.steps, exits=run.exits, cluster=kept)
         tried.usages = run.usages | reference.first.usages
+        tried.had_confirmed_all = {*run.confirmed_at_restarts} == {True} and len(run.instances) == 1
         tried.diverted = stage.diverted()
     return run.feeder.refused if isinstance(run.feeder, CommandFeeder) else set()
 

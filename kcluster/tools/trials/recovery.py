@@ -43,6 +43,8 @@ class Tried(msgspec.Struct):
     """Says that the program was stuck until it was restarted."""
     unfinished: Difference | None = None
     """Says that the program stayed stuck, or is in a crash loop. Its results are not compared."""
+    had_confirmed_all: bool = False
+    """Whether the program was restarted, but had no input to read again."""
     usages: set[Usage] = set()
 
     def reference_for(self, output: Output) -> Output:
@@ -59,8 +61,9 @@ class Recovery(msgspec.Struct):
     def carry_out(self) -> None:
         """Fill in the results, and whether the program was stuck or could not finish."""
         run, settle = self.stage.run, self.stage.run.plan.settle
-        is_commit_optional = self.stage.portions.is_single and run.feeder.expects_commits
-        if is_commit_optional:
+        # Only the commit of later input would prove that the program has passed over the earlier.
+        needs_last_commit = run.feeder.expects_commits and not self.stage.portions.after
+        if self.stage.portions.is_single:
             run.feeder.expects_commits = False  # Some programs never commit their last record.
         has_differences = self._await_end(2 * QUIET_S) and self._read() - {Kind.DUPLICATES}
         if not (has_differences and self._await_end(2 * settle) and self._await_late_results()):
@@ -77,7 +80,7 @@ class Recovery(msgspec.Struct):
         stuck = Difference(Kind.STUCK, "", 0, printed)
         if Kind.LOST not in self._read():
             self.tried.stall = stuck
-        elif is_commit_optional and not run.feeder.is_confirmed:
+        elif needs_last_commit and not run.feeder.is_confirmed:
             self.tried.unfinished = stuck
 
     def _await_end(self, quiet_s: float) -> bool:

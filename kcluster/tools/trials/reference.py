@@ -60,6 +60,7 @@ class Observed(msgspec.Struct, frozen=True):
     """The results of the first portion."""
     written: list[str] = []
     """All topics with results, also those that are not compared."""
+    commits: bool = True
 
 
 class Reference(msgspec.Struct, frozen=True):
@@ -137,6 +138,7 @@ def observe(setup: Setup, number: int, only: Sequence[Line] | None = None) -> Ob
             feeder.has_group,
             early_results,
             _written(run),
+            run.commits or feeder.is_confirmed,  # Its first commit may have come late.
         )
 
 
@@ -150,12 +152,13 @@ def _await_first_commit(run: Run) -> None:
         if setup.is_job:
             return (run.instance.exit_code == 0 and not feeder.has_commits) or run.is_done(QUIET_S)
         never_commits = not (feeder.has_group or feeder.has_commits) and run.quiet_s >= probe_s
-        return never_commits or (feeder.is_nearly_confirmed and setup.commits)
+        return never_commits or (feeder.has_commits and feeder.is_nearly_confirmed)
 
     is_confirmed = run.wait(is_over)
+    run.refresh()
     is_working = run.instance.exit_code == (0 if setup.is_job else None)
     if is_working and not feeder.has_commits and (_written(run) or run.plan.state):
-        setup.commits = feeder.expects_commits = False
+        run.commits = feeder.expects_commits = False
         setup.commit_s = max(setup.commit_s, 0 if setup.is_job else probe_s)
     elif not (is_confirmed and is_working and feeder.has_commits):
         raise _failure(run)
@@ -219,6 +222,7 @@ def reference_of(setup: Setup, runs: Sequence[Observed]) -> Reference:
         before = output.marks(setup.first_state or ())
         if output.name == STATE and before == output.marks(output.results):
             raise stale_state()
+    setup.commits = any(run.commits for run in runs)
     if not setup.commits and names == [STATE]:
         raise Unhealthy(
             "the program commits no offsets and writes no topic",

@@ -121,6 +121,9 @@ class Run:
         self.steps: list[Step] = []
         self.usages: set[Usage] = set()
         self.exits = 0
+        self.commits = setup.commits
+        self.confirmed_at_restarts: list[bool] = []
+        """For each restart, whether the program had confirmed all its input before."""
         self.ends: dict[TopicPartition, int] = {}
         """The high watermarks of all topics but the internal ones, without the input records."""
         self.is_starting = False
@@ -194,8 +197,12 @@ class Run:
     @property
     def is_idle(self) -> bool:
         """Whether the program has exited with 0 after it had confirmed its input."""
-        has_succeeded = self.instance.exit_code == 0 and not self.plan.feed
-        return has_succeeded and self.feeder.is_nearly_confirmed
+        if self.instance.exit_code != 0 or self.plan.feed:
+            return False
+        # Kafka Streams exits with 0 after an error too, so only a job may leave something over.
+        is_nearly_done = self.feeder.expects_commits and self.feeder.is_nearly_confirmed
+        is_job_done = self.setup.is_job and (is_nearly_done or not self.commits)
+        return self.feeder.is_confirmed or is_job_done
 
     def await_reading(self, or_else: Callable[[], object] = bool) -> str:
         why, changed_s = "it has ended", time.monotonic()
@@ -245,6 +252,8 @@ class Run:
         hint = (
             "--timeout 5m if it is slow, or --env NAME if it has another variable for the address"
         )
+        if self.feeder.groups and not self.feeder.has_group:
+            hint = "check that --input names the topic to which the program subscribes"
         if self.cluster.client_settings().protocol != "PLAINTEXT":
             hint += "; TLS and SASL need the variables that kcluster env prints"
         return Unhealthy(f"after {self.plan.timeout:g} s without a fault, {what}", output, hint)
@@ -271,6 +280,7 @@ class Run:
         self.instance.kill()
         self.release()
         self.refresh()
+        self.confirmed_at_restarts.append(self.feeder.is_confirmed)
         self.note(f"the program starts again; confirmed: {self.feeder.position_text}")
         self.start()
         self._changed_s = time.monotonic()

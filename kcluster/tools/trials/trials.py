@@ -276,6 +276,9 @@ class Trial(msgspec.Struct, frozen=True):
     a loss, and not the work of a zombie or of a duplicate with a negative amount."""
     has_single_run: bool = False
     """Whether the trial also runs with a single record, if other records could hide its loss."""
+    can_end_before_commit: bool = False
+    """Whether the next record can make the program exit before it commits a lost one. The trial
+    then always runs with a single record too."""
     has_malformed_record: bool = False
     """Whether the input has a malformed record, which may have a result of its own."""
     surplus: Kind | None = None
@@ -297,11 +300,11 @@ class Trial(msgspec.Struct, frozen=True):
         if Need.OUTPUT_TOPIC not in self.needs and STATE in reference.first.results:
             names.append(STATE)
         is_repeated = self.fails_output and len(names) > 1
-        return [
-            replace(run, is_single=is_single)
-            for run in ([replace(self, output=name) for name in names] if is_repeated else [self])
-            for is_single in (False, True)
-            if not is_single
+        runs = [replace(self, output=name) for name in names] if is_repeated else [self]
+        return runs + [
+            replace(run, is_single=True)
+            for run in runs
+            if self.can_end_before_commit
             or (self.has_single_run and reference.covering & run.watched(reference))
         ]
 
@@ -343,10 +346,12 @@ TRIALS: Final = {
             "no-commit", "killed between write and commit", no_commit, None, [Need.INPUT_TOPIC],
             cause_of_loss=causes.EARLY_COMMIT,
         ),
-        # A producer does not send a batch again after this error.
+        # A producer does not send a batch again after this error. librdkafka reports it to the
+        # first write only in a callback, and raises it at later ones.
         Trial(
             "refuse", "one write fails for good", refuse, Kind.LOST, [Need.OUTPUT_TOPIC],
-            fails_output=True, can_skip_input=True, has_single_run=True, findings_of_resending=(),
+            fails_output=True, can_skip_input=True, can_end_before_commit=True,
+            findings_of_resending=(),
         ),
         Trial(
             "garbage", "one record is malformed", garbage, Kind.CRASH_LOOP,

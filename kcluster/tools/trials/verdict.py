@@ -79,6 +79,8 @@ def compared(setup: Setup, reference: Reference, tried: Tried) -> TrialReport:
     findings = []
     for one in differences:
         cause = cause_of(trial, one, tried.usages, has_feed=bool(setup.plan.feed))
+        if cause in (causes.REPLAY, causes.OUTSIDE) and tried.had_confirmed_all:
+            cause = causes.WRITTEN_AGAIN
         explained = causes.explain(cause, tried.usages, reference.first.is_share_group)
         fails = setup.plan.fails_at(one.kind)
         findings.append(Finding(one.kind, fails, one.output, one.count, one.examples, *explained))
@@ -135,13 +137,12 @@ def cause_of(
 
 def _merged(runs: Sequence[TrialReport]) -> TrialReport:
     """One report for the runs of a trial: that with many records under the fault, and perhaps that
-    with a single one. The trial has passed only if the last of them has."""
+    with a single one. The trial has passed only if all of them have."""
     has_failed = [run for run in runs if any(finding.fails for finding in run.findings)]
     has_lost = [run for run in runs if any(one.kind is Kind.LOST for one in run.findings)]
     unfinished = [run for run in runs if not run.is_compared]
-    unclear = [run for run in runs if run.outcome == "inconclusive"]
-    unclear += [run for run in runs[-1:] if run.reason]
-    passed = sorted((run for run in runs if not run.reason), key=lambda run: not run.findings)
+    unclear = [run for run in runs if run.reason]
+    passed = sorted(runs, key=lambda run: not run.findings)
     return (has_lost or has_failed or unfinished or unclear or passed)[0]
 
 

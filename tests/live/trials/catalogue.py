@@ -61,6 +61,7 @@ CATALOGUE = [
     Entry("after exit memory-balances", BROKEN, "hold-one", "lost", LAST),
     # A service that commits after a failed write loses its result.
     Entry("after ignore records", BROKEN, "refuse", "lost", **ALL),
+    Entry("after ignore records unchecked", BROKEN, "refuse", "lost"),
     Entry("after skip records", BROKEN, "refuse", "lost", **ALL),
     Entry("after slow-skip records", BROKEN, "refuse", "lost"),
     Entry("after skip topics", BROKEN, "refuse", "lost"),
@@ -121,6 +122,8 @@ CATALOGUE = [
     Entry("before exit records lock-file", NO_VERDICT, "hold-one no-commit", "crash-loop", **QUICK),
     Entry("after exit records fragile", HELD, "garbage hold-one", "crash-loop"),
     Entry("after exit records fragile", BROKEN, "garbage", "crash-loop", "--fail-on crash-loop"),
+    Entry("after exit counters one-by-one gives-up", HELD, "garbage", "crash-loop"),
+    Entry("after exit counters one-by-one sticks", HELD, "garbage", "stuck"),
     # The first fifth of the input already has all results, so no loss would show.
     Entry("before exit first-seen", NO_VERDICT, "hold-one"),
     # The topic for errors gets no input records, so nobody can tell what was skipped.

@@ -29,6 +29,9 @@ HABITS = {
     "acks=1": "It writes with acks=1.",
     "lock-file": "It does not start while the file of an earlier start exists.",
     "fragile": "A malformed record makes it exit.",
+    "gives-up": "A malformed record makes it exit with 0, as it does with Kafka Streams.",
+    "sticks": "It never gets past a malformed record.",
+    "unchecked": "It flushes after each write, looks at no delivery report, and catches no error.",
     "drops-batch": "A malformed record makes it drop all records that it has read with it.",
     "assigns": "It assigns its partitions itself, and joins no group.",
     "job": "It exits with 0 when it has read all input.",
@@ -97,7 +100,11 @@ class Service:
         return [write for index, write in enumerate(writes) if index not in stored]
 
     def write(self, writes):
-        if failed := self.try_writes(writes):
+        if "unchecked" in self.habits:
+            for write in writes:
+                self.producer.produce(write.topic, write.value, write.key)
+                self.producer.flush()
+        elif failed := self.try_writes(writes):
             ERRORS[self.errors](self, failed)
 
     def retry(self, failed, attempts, pause_s):
@@ -124,6 +131,10 @@ class Service:
             except (ValueError, TypeError):
                 if "fragile" in self.habits:
                     raise
+                if "gives-up" in self.habits:
+                    os._exit(0)
+                if "sticks" in self.habits:
+                    threading.Event().wait()
                 if "drops-batch" in self.habits:
                     return
         writes = [

@@ -54,7 +54,7 @@ def kinds(report: dict[str, Any], name: str) -> dict[str, bool]:
 def test_a_program_with_the_same_results_passes_all_ten_trials(app: Scripted) -> None:
     code, printed, notes = app.command("--expect", "exactly-once", "--strict")
     assert (code, printed.splitlines()[-1]) == (0, "exactly-once held in 10 trials")
-    assert sorted(app.started) == sorted(["reference", "reference", *TRIALS])
+    assert sorted(app.started) == sorted(["reference", "reference", "refuse", *TRIALS])
     assert all(f"{name}: same" in notes for name in TRIALS)
 
 
@@ -190,6 +190,11 @@ def test_a_trial_passes_only_if_its_run_with_a_single_record_does(
     app.tries["hold-one"] = iter([{}, second, second])
     found, report = app.report("--trial", "hold-one", "--jobs", "1")
     assert (found, len(report["trials"])) == (code, 1)
+
+
+def test_duplicates_of_confirmed_input_are_not_called_a_replay(app: Scripted) -> None:
+    app.leaves("hold-one", results([0, *ALL]), had_confirmed_all=True)
+    assert "as the relay of an outbox does" in app.command()[1]
 
 
 def test_records_in_another_topic_that_are_no_dead_letters_give_no_verdict(app: Scripted) -> None:
