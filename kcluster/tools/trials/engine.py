@@ -115,7 +115,8 @@ class Experiment(msgspec.Struct):
             raise Inconclusive(f"a loss of all but the first fifth of the records {blind}")
         if not trial.is_single:
             # Input after the repair would cover a loss, but --feed needs it to see a recovery.
-            end = 1 if reference.covering and not self.setup.plan.feed else FAULT_ENDS
+            needs_later_input = trial.needs_later_input or self.setup.plan.feed
+            end = 1 if reference.covering and not needs_later_input else FAULT_ENDS
             return Portions(before, portion(FAULT_BEGINS, end), portion(end, 1))
         # Find the last record that changes the results: look back in growing steps, and bisect.
         lines = before + portion(FAULT_BEGINS, 1)

@@ -117,6 +117,8 @@ class TopicFeeder:
         """A program may take a new group at each start, so those without members do not count."""
         groups = self._cluster.own_admin.describe_groups()
         self.groups = [group for group in groups if group.is_active] or groups
+        members = [member for group in groups for member in group.members]
+        self.has_group |= any(tp in self.offsets for member in members for tp in member.partitions)
         self.position = {
             (group.group, tp): min(
                 max(each.committed or -1, self.position.get((group.group, tp), -1)),
@@ -135,7 +137,6 @@ class TopicFeeder:
                 return f"group {group.group} is not ready: {group.why_not_ready}"
         stable = [group for group in self.groups if group.state == "Stable"]
         assigned = {tp for group in stable for member in group.members for tp in member.partitions}
-        self.has_group |= not assigned.isdisjoint(self.offsets)
         unread = [
             TopicPartition(topic.name, each.index)
             for topic in self._cluster.own_admin.topics([*self._partitions])

@@ -279,6 +279,8 @@ class Trial(msgspec.Struct, frozen=True):
     can_end_before_commit: bool = False
     """Whether the next record can make the program exit before it commits a lost one. The trial
     then always runs with a single record too."""
+    needs_later_input: bool = False
+    """Whether input has to follow the fault, even if its results could hide a loss."""
     has_malformed_record: bool = False
     """Whether the input has a malformed record, which may have a result of its own."""
     surplus: Kind | None = None
@@ -381,7 +383,8 @@ TRIALS: Final = {
         ),
         Trial(
             "zombie", "replaced while it stands still", zombie, Kind.DUPLICATES,
-            [Need.INPUT_TOPIC, Need.SERVICE, Need.GROUP], cause_of_loss=causes.EARLY_COMMIT,
+            [Need.INPUT_TOPIC, Need.SERVICE, Need.GROUP],
+            needs_later_input=True, cause_of_loss=causes.EARLY_COMMIT,
         ),
         Trial(
             "first-commit", "killed before its first commit", first_commit, Kind.LOST,

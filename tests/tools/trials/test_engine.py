@@ -182,6 +182,19 @@ def test_the_single_record_is_the_last_one_that_has_a_result(
     assert singles == [[("in", count)]]
 
 
+def test_only_the_zombie_gets_later_input_if_that_could_hide_a_loss(
+    app: Scripted, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    app.references, followed = [results([0] * COUNT)] * 3, set()
+
+    def run_trial(experiment, trial, portions, tried, **more):
+        followed.update([trial.name] * bool(portions.after))
+        return app.run_trial(experiment, trial, portions, tried, **more)
+
+    monkeypatch.setattr(engine, "_run_trial", run_trial)
+    assert (app.command()[0], followed) == (0, {"zombie", "aborted"})
+
+
 @pytest.mark.parametrize(("second", "code"), [({"results": {"out": []}}, 11), (MISSED, 10)])
 def test_a_trial_passes_only_if_its_run_with_a_single_record_does(
     app: Scripted, second: Any, code: int
