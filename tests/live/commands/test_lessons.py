@@ -13,12 +13,14 @@ import pytest
 
 from kcluster.tools.learn import progress
 from kcluster.tools.learn.files import ENGLISH, SHIPPED, read_all
+from kcluster.tools.trials.recovery import LATE_S
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.learner import Learner
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 
-NOTICED_S = 45
+# `test-app` waits for late results before it reports a loss.
+NOTICED_S = 45 + LATE_S
 QUICK = ("01-", "07-", "08-")
 """The lessons that `make test` carries out."""
 
