@@ -56,6 +56,9 @@ class Killed(msgspec.Struct, frozen=True):
 class BreakingMethods(RunningCluster):
     """Each method returns when the supervisor has done it."""
 
+    _scenarios: tuple[Chaos, ...] = ()
+    """The scenarios that `chaos` has started since the last repair or reset."""
+
     def kill(self, broker: int | None = None, *more: int, **options: Unpack[KillOptions]) -> int:
         """End processes with SIGKILL, and return the id of the first. They stay down until `start`.
 
@@ -160,8 +163,11 @@ class BreakingMethods(RunningCluster):
         """Break the cluster by a scenario of `kcluster chaos ls` or a file, for `duration` seconds.
         Returns at once, or raises UsageError if the scenario cannot begin. If fewer than
         `min_faults` faults strike, its end raises UsageError; `report` has the verdict anyway.
-        If the program ends first, the process of the scenario repairs the cluster and ends."""
-        return Chaos(self.name, scenario, duration, seed, min_faults)
+        `repair` and `reset` end the scenario. If the program exits first, the process of the
+        scenario repairs the cluster and exits."""
+        scenario_run = Chaos(self.name, scenario, duration, seed, min_faults)
+        self._scenarios += (scenario_run,)
+        return scenario_run
 
     def _signal(self, command: ProcessCommand) -> int:
         self._control.command(command)

@@ -156,6 +156,12 @@ class Chaos:
         self._worker.stop()
         return self.wait()
 
+    def _stop(self) -> None:
+        """End the scenario if it still runs. Only `wait` and `end` report how it went."""
+        if self._thread.is_alive():
+            self._worker.stop()
+            self._thread.join()
+
     def __enter__(self) -> Self:
         return self
 
@@ -163,7 +169,7 @@ class Chaos:
         if error_type is None:
             self.end()
         else:  # The error of the block is the reason for too few faults, and must not be hidden.
-            self._worker.stop()
+            self._stop()
             self._await_report()
 
     async def __aenter__(self) -> Self:

@@ -19,6 +19,7 @@ from kcluster.cluster import security, starting, unclosed
 from kcluster.cluster.breaking import BreakingMethods
 from kcluster.cluster.copying import CopyMethods
 from kcluster.cluster.description import Description, new_topic
+from kcluster.cluster.faults import in_ms
 from kcluster.cluster.maintenance import MaintenanceMethods
 from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.project.content import Content
@@ -250,13 +251,17 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
 
     def repair(self, timeout: float | None = None) -> None:
         """End all faults, start all processes, and wait until all replicas are in sync. Topics,
-        records, groups and settings stay, so clients can go on."""
-        self._end_faults()
+        records, groups and settings stay, so clients can go on. `timeout` limits each start and the
+        wait for the replicas."""
+        self._end_faults(timeout)
         self.wait_for_isr(timeout=timeout)
         Origin.of(self.directory).save(self.directory)  # The next report of events begins here.
 
-    def _end_faults(self) -> None:
-        repair(self._connections)
+    def _end_faults(self, timeout: float | None = None) -> None:
+        for scenario in self._scenarios:
+            scenario._stop()
+        self._scenarios = ()
+        repair(self._connections, in_ms(timeout))
         if self.security.has_tls:  # `show_certificate` may have replaced the good one.
             own = self._file()
             certificates.prepare(

@@ -19,6 +19,7 @@ import msgspec
 
 from kcluster.basics import clock
 from kcluster.basics.model import counted
+from kcluster.client.arguments import checked
 from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.errors import ArgumentError, InvalidInput
 from kcluster.supervisor_client.control import ControlClient
@@ -211,6 +212,7 @@ class Faults:
         )
         return self._begin(fault, duration)
 
+    @checked
     def disk(
         self,
         *brokers: int,

@@ -10,7 +10,7 @@ import pytest
 
 from kcluster import AsyncCluster, Cluster
 from kcluster.basics.model import COORDINATOR
-from kcluster.errors import InvalidInput, UsageError
+from kcluster.errors import ArgumentError, InvalidInput, UsageError
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
@@ -59,6 +59,27 @@ def test_a_scenario_breaks_the_cluster_until_the_end_of_the_block(cluster: Clust
     assert (chaos.report["verdict"], chaos.report["lost"]) == ("ok", 0)
     assert chaos.faults_struck == chaos.report["faults_struck"] > 0
     assert len(orders.records()) == sent
+
+
+@pytest.mark.extended
+def test_a_repair_ends_a_scenario_that_a_test_has_left_running(cluster: Cluster) -> None:
+    chaos = cluster.chaos("flaky-answers", seed=1)
+    cluster.repair()
+    assert chaos.report["lost"] == 0  # A scenario has its report only when it has ended.
+    assert cluster.fault.active() == []
+
+
+def test_a_disk_fault_takes_only_numbers_for_brokers(cluster: Cluster) -> None:
+    with pytest.raises(ArgumentError, match="brokers"):
+        cluster.fault.disk("coordinator", full=True)
+
+
+@pytest.mark.extended
+def test_the_timeout_of_a_repair_limits_the_start_of_a_broker(cluster: Cluster) -> None:
+    cluster.kill(2)
+    with pytest.raises(UsageError, match="broker 2"):
+        cluster.repair(timeout=0.001)
+    cluster.repair()
 
 
 @pytest.mark.long

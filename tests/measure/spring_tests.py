@@ -12,11 +12,12 @@ Prints the median of each side with the lowest and the highest, and the ratio of
 is an error unless all four tests pass and Spring starts its context exactly once. It needs Java 17
 and Maven.
 
-On a virtual machine with two cores, with Spring Boot 4.2.0 and Kafka 4.4.0, five rounds give:
+On a virtual machine with two cores, with Spring Boot 4.2.0 and Kafka 4.4.0, five rounds give the
+figures below. The ratio depends on the machine: one that needs twice as long has given 0.52.
 
-    kcluster        10.1 s (9.2 to 10.7)
-    @EmbeddedKafka  19.3 s (18.4 to 20.8)
-    ratio           0.52
+    kcluster         4.2 s (4.0 to 4.3)
+    @EmbeddedKafka  11.7 s (11.6 to 12.3)
+    ratio           0.35
 """
 
 from __future__ import annotations

@@ -14,14 +14,15 @@ ENDED: Final = ("stopped", "killed", "failed")
 """The states of processes that can be started."""
 
 
-def repair(connections: ProcessConnections) -> None:
+def repair(connections: ProcessConnections, timeout_ms: int | None = None) -> None:
     """Return when all processes serve requests. Raises UsageError if one does not start."""
+    timeout_ms = c.Start([]).timeout_ms if timeout_ms is None else timeout_ms
     # The end of a disk fault restarts brokers, which need the coordinator. If the coordinator's own
     # disk keeps it from starting, the last step starts it.
     if COORDINATOR in connections.ids_in(*ENDED):
         with suppress(UsageError):
-            connections.control.command(c.Start([COORDINATOR]))
-    connections.control.command(c.Heal())
+            connections.control.command(c.Start([COORDINATOR], timeout_ms))
+    connections.control.command(c.Heal([], timeout_ms))
     # A broker that is starting may wait for the end of its last session.
     if ids := connections.ids_in(*ENDED, "starting"):
-        connections.control.command(c.Start(ids))
+        connections.control.command(c.Start(ids, timeout_ms))
