@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -14,6 +13,7 @@ from kcluster import Cluster
 from kcluster.errors import ApiError, ArgumentError, UsageError
 from kcluster.supervisor_client import pasted_settings
 from kcluster.supervisor_client.client_settings import ClientSettings
+from tests.support.waiting import wait_until
 
 pytest_plugins = ["pytester"]
 pytestmark = pytest.mark.live
@@ -55,10 +55,11 @@ def outcome(settings: ClientSettings, topic: str, **others: str) -> str:
 
 
 def await_event(cluster: Cluster, text: str) -> None:
-    deadline = time.monotonic() + WAIT_S
-    while not any(text in event.text for event in cluster.events()):
-        assert time.monotonic() < deadline, [event.text for event in cluster.events()]
-        time.sleep(0.01)
+    wait_until(
+        lambda: any(text in event.text for event in cluster.events()),
+        lambda: [event.text for event in cluster.events()],
+        WAIT_S,
+    )
 
 
 @pytest.mark.extended

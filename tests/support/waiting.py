@@ -15,16 +15,17 @@ PAUSE_MAX_S = 0.1
 
 def wait_until(
     find: Callable[[], T],
-    what: str = "the condition",
+    what: str | Callable[[], object] = "the condition",
     timeout_s: float = TIMEOUT_S,
     *,
     pause: Callable[[float], object] = time.sleep,
 ) -> T:
     """Return the first result of `find` that is true. The pauses grow with the time waited, so a
-    short wait ends promptly, and a long one takes little processor time."""
+    short wait ends promptly, and a long one takes little processor time. If `what` is a function,
+    it describes the state after a timeout."""
     begun = time.monotonic()
     while not (found := find()):
         waited_s = time.monotonic() - begun
-        assert waited_s < timeout_s, f"not in time: {what}"
+        assert waited_s < timeout_s, f"not in time: {what() if callable(what) else what}"
         pause(min(0.002 + waited_s / 20, PAUSE_MAX_S))
     return found

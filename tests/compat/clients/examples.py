@@ -12,14 +12,14 @@ import re
 import shutil
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 import psutil
 
 from tests.support.pages import DOCS, ROOT
+from tests.support.waiting import wait_until
 
 EXAMPLES = ROOT / "examples"
 GUIDE = DOCS / "guides/other-languages.md"
@@ -35,7 +35,6 @@ RUN_S = 300
 END_S = 30
 """The longest time from the end of a test process to the end of its cluster."""
 
-STEP_S = 0.05
 
 PID_FILE = "held.pid"
 """See `check_a_kill_leaves_nothing`."""
@@ -107,8 +106,7 @@ def check_a_kill_leaves_nothing(command: Sequence[str], folder: Path) -> None:
             assert process.poll() is None, "the test has ended by itself"
             return file.exists() and bool(file.read_text())
 
-        _wait_until(is_held, RUN_S)
-        assert is_held()
+        wait_until(is_held, "the test holds its cluster", RUN_S)
         held = psutil.Process(int(file.read_text()))
         processes = held.children(recursive=True)
         directories = {each for child in processes for each in _directories(child)}
@@ -120,8 +118,7 @@ def check_a_kill_leaves_nothing(command: Sequence[str], folder: Path) -> None:
 
         try:
             held.kill()
-            _wait_until(lambda: not left(), END_S)
-            assert left() == []
+            wait_until(lambda: not left(), lambda: f"the end of {left()}", END_S)
             process.wait(END_S)
         finally:
             _kill(processes)
@@ -200,10 +197,3 @@ def _kill(processes: list[psutil.Process]) -> None:
     for process in processes:
         with contextlib.suppress(psutil.NoSuchProcess):
             process.kill()
-
-
-def _wait_until(is_so: Callable[[], bool], timeout_s: float) -> None:
-    """Returns also at the timeout, so that the caller's assertion can say what is wrong."""
-    deadline = time.monotonic() + timeout_s
-    while not is_so() and time.monotonic() < deadline:
-        time.sleep(STEP_S)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.wire.messages.alter_partition_reassignments import (
     AlterPartitionReassignmentsRequest,
@@ -17,13 +15,13 @@ from kcluster.wire.messages.metadata import (
     MetadataResponsePartition,
 )
 from tests.support.live.killing import (
-    POLL_S,
     Brokers,
     await_in_sync,
     elect_preferred_leaders,
     partitions_of,
 )
 from tests.support.raw_connection import Connection, connect_any
+from tests.support.waiting import wait_until
 
 TIMEOUT_S = 30
 REPLICAS = 3
@@ -46,14 +44,17 @@ def move(bootstrap: str, topic: str, partition: int) -> None:
     with Connection(parse_bootstrap(bootstrap)[0]) as connection:
         answer = connection.ask(request, AlterPartitionReassignmentsResponse)
     assert answer.error_code == answer.responses[0].partitions[0].error_code == 0, answer
-    deadline = time.monotonic() + TIMEOUT_S
-    while found(bootstrap, topic, partition).replica_nodes != replicas:
-        assert time.monotonic() < deadline, "the replicas were not reassigned"
-        time.sleep(POLL_S)
+    wait_until(
+        lambda: found(bootstrap, topic, partition).replica_nodes == replicas,
+        "the replicas are reassigned",
+        TIMEOUT_S,
+    )
     elect_preferred_leaders(bootstrap, topic, partition + 1)
-    while found(bootstrap, topic, partition).leader_id != replicas[0]:
-        assert time.monotonic() < deadline, "the preferred replica was not elected"
-        time.sleep(POLL_S)
+    wait_until(
+        lambda: found(bootstrap, topic, partition).leader_id == replicas[0],
+        "the preferred replica is elected",
+        TIMEOUT_S,
+    )
 
 
 def kill(brokers: Brokers, topic: str, partition: int) -> int:
@@ -67,9 +68,10 @@ def kill(brokers: Brokers, topic: str, partition: int) -> int:
 def start(brokers: Brokers, id: int) -> None:
     """Returns once topics can have replicas there."""
     brokers.start([id])
-    deadline = time.monotonic() + TIMEOUT_S
     with connect_any(parse_bootstrap(brokers.bootstrap)) as connection:
         request = MetadataRequest(topics=[])
-        while id not in {b.node_id for b in connection.ask(request, MetadataResponse).brokers}:
-            assert time.monotonic() < deadline, f"broker {id} did not come back"
-            time.sleep(POLL_S)
+        wait_until(
+            lambda: id in {b.node_id for b in connection.ask(request, MetadataResponse).brokers},
+            f"broker {id} is back",
+            TIMEOUT_S,
+        )

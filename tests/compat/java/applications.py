@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 import subprocess
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import IO
 
+from tests.support.waiting import wait_until
+
 IN_TIME_S = 90
 
 
 def wait(is_true: Callable[[], object], process: subprocess.Popen[bytes], what: str) -> None:
-    deadline = time.monotonic() + IN_TIME_S
-    while not is_true():
-        assert process.poll() is None, f"ended with {process.returncode} before: {what}"
-        assert time.monotonic() < deadline, f"not in time: {what}"
-        time.sleep(0.05)
+    wait_until(lambda: is_true() or process.poll() is not None, what, IN_TIME_S)
+    assert process.poll() is None or is_true(), f"ended with {process.returncode} before: {what}"
 
 
 @contextmanager

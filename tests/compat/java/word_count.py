@@ -18,6 +18,7 @@ from kcluster.client import Admin, Group
 from kcluster.client import TopicPartition as Partition
 from tests.compat.java import tools
 from tests.compat.java.applications import IN_TIME_S, running
+from tests.support.waiting import wait_until
 
 PARTITIONS = 2
 TASKS = ["0_0", "0_1", "1_0", "1_1"]
@@ -100,12 +101,12 @@ class WordCount:
 
     def until(self, find: Callable[[], T], what: str) -> T:
         """The first result of `find` that is true. No instance may end meanwhile."""
-        deadline = time.monotonic() + IN_TIME_S
-        while not (found := find()):
+
+        def pause(seconds: float) -> None:
             assert all(each.poll() is None for each in self._instances), f"ended before: {what}"
-            assert time.monotonic() < deadline, f"not in time: {what}; {self.described()}"
-            time.sleep(0.1)
-        return found
+            time.sleep(seconds)
+
+        return wait_until(find, lambda: f"{what}; {self.described()}", IN_TIME_S, pause=pause)
 
     def described(self) -> Group:
         return self.admin.describe_group(self.group)

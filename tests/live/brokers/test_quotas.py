@@ -14,6 +14,7 @@ from confluent_kafka import Consumer, Producer, ThrottleEvent, TopicPartition
 from kcluster.wire.messages import alter_client_quotas_request as m
 from tests.support.live.bus_requests import any_broker
 from tests.support.live.clusters import LiveCluster
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 
@@ -102,10 +103,7 @@ class Writer:
                 self._stops.wait(self._pause_s)
 
     def wait_until_told(self) -> None:
-        deadline = time.monotonic() + 30
-        while not any(self.told_ms):
-            assert time.monotonic() < deadline, "it is not throttled"
-            time.sleep(0.01)
+        wait_until(lambda: any(self.told_ms), "the client is throttled", 30)
 
     def stop(self) -> None:
         self._stops.set()
@@ -163,11 +161,8 @@ class Reader:
 def rate_of(count: Callable[[], int]) -> float:
     """Bytes a second while it is measured; from the second quiet moment on, when what may be had
     at once has been had."""
-    deadline = time.monotonic() + 30
     begun = count()
-    while count() - begun < RATE * WINDOWS:
-        assert time.monotonic() < deadline, "it came to a stop"
-        time.sleep(0.01)
+    wait_until(lambda: count() - begun >= RATE * WINDOWS, "the client goes on", 30)
     first, first_at = count(), time.monotonic()
     time.sleep(MEASURED_S)
     return (count() - first) / (time.monotonic() - first_at)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -13,6 +12,7 @@ from confluent_kafka.admin import AdminClient
 
 from kcluster.config import RACK_AWARE_SELECTOR
 from tests.support.live.clusters import LiveCluster
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
 
@@ -104,10 +104,11 @@ class Reader:
                     self.read.append(int(message.value() or b"-1"))
 
     def wait_for(self, count: int) -> None:
-        deadline = time.monotonic() + PATIENCE_S
-        while len(self.read) < count:
-            assert time.monotonic() < deadline, f"{len(self.read)} of {count} were read"
-            time.sleep(0.01)
+        wait_until(
+            lambda: len(self.read) >= count,
+            lambda: f"{len(self.read)} of {count} were read",
+            PATIENCE_S,
+        )
 
     def stop(self) -> None:
         self._stops.set()
@@ -125,10 +126,11 @@ def bytes_out(cluster: LiveCluster, topic: str) -> dict[int, int]:
 
 
 def wait_for_bytes(cluster: LiveCluster, topic: str, broker: int, more_than: int) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while bytes_out(cluster, topic)[broker] <= more_than:
-        assert time.monotonic() < deadline, f"nothing comes from broker {broker}"
-        time.sleep(0.05)
+    wait_until(
+        lambda: bytes_out(cluster, topic)[broker] > more_than,
+        f"bytes from broker {broker}",
+        PATIENCE_S,
+    )
 
 
 def roles(cluster: LiveCluster, topic: str) -> tuple[int, list[int]]:

@@ -6,7 +6,6 @@ import json
 import shutil
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -16,6 +15,7 @@ import pytest
 
 from kcluster.cli.attached import LINE_BYTES_MAX
 from tests.support.commands import kcluster
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.live
 
@@ -51,10 +51,9 @@ def attached() -> Iterator[Attached]:
     with subprocess.Popen(UP, text=True, **pipes) as process:
         session = Attached(process)
         yield session
-    deadline = time.monotonic() + WAIT_S
-    while Path(session.ready["directory"]).exists():
-        assert time.monotonic() < deadline, "the directory of the cluster is left"
-        time.sleep(0.02)
+    wait_until(
+        lambda: not Path(session.ready["directory"]).exists(), "the directory is deleted", WAIT_S
+    )
 
 
 @pytest.mark.extended

@@ -10,9 +10,8 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
 import urllib.parse
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +25,7 @@ from tests.support.commands import kcluster
 from tests.support.live import tried_programs
 from tests.support.live.servers import PASSWORD, free_port
 from tests.support.pages import ROOT
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(240)]
 
@@ -43,14 +43,7 @@ def project(tmp_path: Path, live_home: Path, monkeypatch: pytest.MonkeyPatch) ->
     with tempfile.TemporaryDirectory() as temporary:
         monkeypatch.setenv("TMPDIR", temporary)
         yield
-        until_none(lambda: [*Path(temporary).iterdir()])
-
-
-def until_none(found: Callable[[], object]) -> None:
-    deadline = time.monotonic() + WAIT_S
-    while left := found():
-        assert time.monotonic() < deadline, left
-        time.sleep(0.05)
+        wait_until(lambda: not any(Path(temporary).iterdir()), "no file is left", WAIT_S)
 
 
 def verdict(code: int, options: str, *program: str) -> dict[str, Any]:
@@ -156,13 +149,13 @@ def test_no_process_and_no_directory_outlives_the_command(number: int, tmp_path:
     processes: list[psutil.Process] = []
     with subprocess.Popen(interpreter.command("kcluster.cli.main", *line)) as command:
         try:
-            until_none(lambda: 3 - len(pids.read_text().split()))
+            wait_until(lambda: len(pids.read_text().split()) == 3, "three processes", WAIT_S)
             processes += [psutil.Process(int(pid)) for pid in pids.read_text().split()]
             processes += psutil.Process(command.pid).children(recursive=True)
             assert any(Path(os.environ["TMPDIR"]).iterdir())
             command.send_signal(number)
             assert command.wait(WAIT_S) not in (0, 10, 11)
-            until_none(lambda: [*filter(is_running, processes)])
+            wait_until(lambda: not any(map(is_running, processes)), "no process is left", WAIT_S)
         finally:
             command.kill()
             for process in filter(is_running, processes):
@@ -266,12 +259,12 @@ def test_the_repair_runs_when_the_command_is_ended(number: int, tmp_path: Path) 
     line = ["test-app", *options, "--", *small_program("sink", "late")]
     with subprocess.Popen(interpreter.command("kcluster.cli.main", *line)) as command:
         try:
-            until_none(lambda: not mark.exists())
+            wait_until(mark.exists, "the mark", WAIT_S)
             command.send_signal(number)
             assert command.wait(WAIT_S) not in (0, 10, 11)
         finally:
             command.kill()
-    until_none(mark.exists)
+    wait_until(lambda: not mark.exists(), "the mark is deleted", WAIT_S)
 
 
 @pytest.mark.long

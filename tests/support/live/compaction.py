@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 
 from kcluster.basics.model import TopicPartition
 from kcluster.core.log import checkpoints
-from tests.support.live.clusters import POLL_S, LiveCluster
+from tests.support.live.clusters import LiveCluster
+from tests.support.waiting import wait_until
 
 DEADLINE_S = 60
 
@@ -29,7 +29,8 @@ def is_compacted(directory: Path) -> bool:
 
 
 def await_compacted(cluster: LiveCluster, topic: str) -> None:
-    deadline = time.monotonic() + DEADLINE_S
-    while not all(is_compacted(directory) for directory in directories(cluster, topic)):
-        assert time.monotonic() < deadline, "not compacted in time"
-        time.sleep(POLL_S)
+    wait_until(
+        lambda: all(is_compacted(directory) for directory in directories(cluster, topic)),
+        "compaction",
+        DEADLINE_S,
+    )

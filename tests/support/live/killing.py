@@ -48,6 +48,7 @@ from kcluster.wire.messages.metadata import (
     MetadataResponsePartition,
 )
 from tests.support.raw_connection import Connection
+from tests.support.waiting import wait_until
 
 BACK_OFFS = {
     "retry.backoff.ms": 10,
@@ -179,34 +180,34 @@ def partitions_of(bootstrap: str, topic: str) -> list[MetadataResponsePartition]
 
 def await_in_sync(bootstrap: str, topic: str, replicas: int, timeout_s: float = 60) -> None:
     """Until every partition is led and has so many in-sync replicas."""
-    deadline = time.monotonic() + timeout_s
-    while True:
+
+    def is_in_sync() -> bool:
         partitions = partitions_of(bootstrap, topic)
-        if partitions and all(
+        return bool(partitions) and all(
             p.leader_id >= 0 and len(p.isr_nodes) >= replicas for p in partitions
-        ):
-            return
-        states = [(p.partition_index, p.leader_id, p.isr_nodes) for p in partitions]
-        assert time.monotonic() < deadline, f"{topic} is not in sync: {states}"
-        time.sleep(POLL_S)
+        )
+
+    wait_until(is_in_sync, lambda: f"in sync: {partitions_of(bootstrap, topic)}", timeout_s)
 
 
 def await_isr(bootstrap: str, topic: str, isr: set[int], timeout_s: float = 30) -> None:
     """Until the in-sync replicas of partition 0 are these."""
-    deadline = time.monotonic() + timeout_s
-    while (found := set(partitions_of(bootstrap, topic)[0].isr_nodes)) != isr:
-        assert time.monotonic() < deadline, f"the ISR of {topic}-0 is {found}"
-        time.sleep(POLL_S)
+    wait_until(
+        lambda: set(partitions_of(bootstrap, topic)[0].isr_nodes) == isr,
+        lambda: f"the ISR {isr}: {partitions_of(bootstrap, topic)}",
+        timeout_s,
+    )
 
 
 def await_leader(
     bootstrap: str, topic: str, is_wanted: Callable[[int], bool], timeout_s: float = 30
 ) -> None:
     """Until partition 0 has a leader that is wanted."""
-    deadline = time.monotonic() + timeout_s
-    while not is_wanted(leader := leader_of(bootstrap, topic)):
-        assert time.monotonic() < deadline, f"{topic}-0 is led by {leader}"
-        time.sleep(POLL_S)
+    wait_until(
+        lambda: is_wanted(leader_of(bootstrap, topic)),
+        lambda: f"another leader of {topic}-0 than {leader_of(bootstrap, topic)}",
+        timeout_s,
+    )
 
 
 def leader_of(bootstrap: str, topic: str, partition: int = 0) -> int:

@@ -9,6 +9,7 @@ from kcluster.supervisor_client.control import ControlClient
 from kcluster.tools.chaos.load.load import Load
 from kcluster.wire.bus import control as c
 from tests.support.live import killing
+from tests.support.waiting import wait_until
 
 ASLEEP_S = 1.5
 """Shorter than a session: followers stay in the ISR."""
@@ -19,20 +20,14 @@ BACK_MS = (0, 1000)
 def await_acknowledgements(load: Load, count: int, timeout_s: float = 120) -> None:
     """So many more."""
     wanted = load.meter.acknowledged + count
-    deadline = time.monotonic() + timeout_s
-    while load.meter.acknowledged < wanted:
-        assert time.monotonic() < deadline, "nothing is acknowledged any more"
-        time.sleep(0.01)
+    wait_until(lambda: load.meter.acknowledged >= wanted, "further acknowledgements", timeout_s)
 
 
 def await_running(control: ControlClient, timeout_s: float = 60) -> None:
-    deadline = time.monotonic() + timeout_s
-    while True:
-        states = [info.state.state for info in control.describe().processes]
-        if set(states) == {"running"}:
-            return
-        assert time.monotonic() < deadline, states
-        time.sleep(0.01)
+    def states() -> list[str]:
+        return [info.state.state for info in control.describe().processes]
+
+    wait_until(lambda: set(states()) == {"running"}, lambda: f"all running: {states()}", timeout_s)
 
 
 def kill_any(control: ControlClient, chance: random.Random) -> int | None:

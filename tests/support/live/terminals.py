@@ -6,15 +6,15 @@ import os
 import shutil
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator
 
 import psutil
 import pytest
 
+from tests.support.waiting import wait_until
+
 SEEN_S = 40
 
-STEP_S = 0.05
 
 COMMAND = [sys.executable, "-m", "kcluster.cli.main"]
 
@@ -46,11 +46,12 @@ class Terminal:
         return self.run("capture-pane", "-p")
 
     def until_seen(self, *words: str) -> str:
-        deadline = time.monotonic() + SEEN_S
-        while not all(word in (text := self.text) for word in words):
-            assert time.monotonic() < deadline, f"not seen in time: {words}\n{text}"
-            time.sleep(STEP_S)
-        return text
+
+        def text_with_words() -> str:
+            text = self.text
+            return text if all(word in text for word in words) else ""
+
+        return wait_until(text_with_words, lambda: f"{words} in\n{self.text}", SEEN_S)
 
     @property
     def pid(self) -> int:
