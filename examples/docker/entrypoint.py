@@ -14,7 +14,7 @@ import re
 import signal
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +23,7 @@ from kcluster.config.other_releases import RENAMED
 from kcluster.config.start import kafka_name, read_start
 
 STARTED = Path("/tmp/kcluster-started")
-"""This file exists once the cluster has the topics and users of kcluster.toml."""
+"""This file exists once `up` has finished. It is empty unless it says why `up` has failed."""
 PR_SET_CHILD_SUBREAPER = 36
 EXIT_INVALID, EXIT_PARTLY_APPLIED = 2, 10
 
@@ -149,8 +149,24 @@ def check_health() -> int:
     if not (STARTED.exists() and (cluster := status())):
         print("the cluster has not started")
         return 1
+    if failure := STARTED.read_text():
+        print(failure)
+        return 1
     print("; ".join([cluster["health"], *cluster["problems"]]))
     return int(cluster["health"] == "unavailable")
+
+
+def warnings(options: list[str], name: str) -> Iterator[str]:
+    """Yield the reasons why clients may miss a cluster that is healthy, or its data."""
+    for option in options:
+        if option.startswith("--listen=127.0.0.1:"):
+            yield (
+                f"{option.split('=')[1]} can be reached only inside this container, because"
+                " KAFKA_LISTENERS names localhost. Use 0.0.0.0 there."
+            )
+    for file in sorted(Path(os.environ["KCLUSTER_HOME"]).glob("*/cluster.json")):
+        if file.parent.name != name:
+            yield f"the volume also has the data of cluster {file.parent.name}, which does not run."
 
 
 def serve_tui(port: str) -> bool:
@@ -213,7 +229,12 @@ def run(arguments: list[str]) -> int:
     if has_failed := bool(port and not serve_tui(port)):
         init.stop()
     elif not init.is_stopping:
-        STARTED.touch()
+        # The cluster keeps running, so that `docker compose exec` can correct it.
+        partial = STARTED.with_suffix(".partial")
+        partial.write_text("kcluster.toml was not applied; the log says why" if code else "")
+        partial.rename(STARTED)
+        for warning in warnings(options, cluster["name"]):
+            say(f"warning: {warning}")
         listeners = [each.rpartition("=")[2] for each in options if each.startswith("--listen")]
         say(f"cluster {cluster['name']} is up; bootstrap with {' or '.join(listeners)}")
     code = init.wait_for(cluster["supervisor"]["pid"])

@@ -15,7 +15,7 @@ If the program is not on the PATH of the tests, set KCLUSTER_BIN to its full pat
 const END_TIMEOUT_MS = 60_000;
 
 let running; // This is the process of the cluster, once a test has needed it.
-let isKept = false; // keep has been called.
+let kept; // This is the file that has called keep: { file }.
 let owner; // This is the test that has the cluster: { test, cluster }.
 let lastTurn = Promise.resolve(); // It resolves when all tests that have asked so far are over.
 
@@ -26,7 +26,7 @@ let lastTurn = Promise.resolve(); // It resolves when all tests that have asked 
  * @returns {Promise<Cluster>}
  */
 export async function keep() {
-  const ready = lastTurn.then(prepare).then(() => (isKept = true));
+  const ready = lastTurn.then(prepare).then(() => (kept = { file: currentFile() }));
   lastTurn = Promise.allSettled([ready]);
   await ready;
   return new Cluster(running.description, { isOver: false, commands: 0 });
@@ -145,7 +145,8 @@ class Cluster {
  * other, and starts one if there is none or if the last one has died.
  */
 async function prepare() {
-  if (isKept) return await running.ask(["repair"]);
+  if (kept && kept.file === currentFile()) return await running.ask(["repair"]);
+  kept = undefined;
   try {
     if (running) return await reset();
   } catch {
@@ -154,6 +155,11 @@ async function prepare() {
   }
   running = await attach();
   await reset();
+}
+
+/** With --no-isolate, Vitest runs several files in one process, and loads this module only once. */
+function currentFile() {
+  return globalThis.__vitest_worker__?.filepath;
 }
 
 async function reset() {

@@ -59,6 +59,9 @@ func (outsideOfTests) Fatal(parts ...any) { panic(fmt.Sprint(parts...)) }
 func Keep() (*Cluster, error) {
 	mutex.Lock()
 	defer mutex.Unlock()
+	if owner != "" {
+		return nil, fmt.Errorf("the test %s has the cluster; call kcluster.Keep in TestMain", owner)
+	}
 	if _, err := prepare(); err != nil {
 		return nil, err
 	}

@@ -87,6 +87,13 @@ def test_a_kept_cluster_is_repaired_and_keeps_its_records(folder: Path, framewor
     assert passed(examples.check_passes(checks(framework, "kept"), folder)).count("kept") == 2
 
 
+def test_files_that_share_a_process_do_not_share_kept_records(folder: Path) -> None:
+    for file in (CHECKS, "checks/second.test.mjs"):
+        shutil.copy(install.PROGRAMS / "node" / "kept_checks.mjs", folder / file)
+    command = [*checks("vitest", "kept", "checks/"), "--no-isolate", "--no-file-parallelism"]
+    assert passed(examples.check_passes(command, folder)).count("kept") == 4
+
+
 def test_files_take_turns_below_run(folder: Path, framework: str) -> None:
     shutil.copy(folder / CHECKS, folder / "checks" / "second.test.mjs")
     command = [*checks(framework, "passes"), "checks/second.test.mjs"]

@@ -171,6 +171,27 @@ def test_the_container_is_not_healthy_before_it_has_applied_the_file(
     kafka.wait_until_healthy()
 
 
+def test_the_container_is_not_healthy_if_its_volume_differs_from_the_file(
+    image: Image, host: Host, service: Service, project: Path
+) -> None:
+    file = project / "kcluster.toml"
+    file.write_text("[topics.orders]\npartitions = 3\n")
+    earlier = Container(host, image, service)
+    earlier.wait_until_healthy()
+    assert earlier.stop() == 0
+    file.write_text("[topics.orders]\npartitions = 2\n")
+    kafka = Container(host, image, service)
+    kafka.wait_for_line(" is up; ")
+    assert kafka.health() == (1, "kcluster.toml was not applied; the log says why")
+    assert kafka.stop() == 0
+
+    file.write_text('cluster = "shop"\n')
+    kafka = Container(host, image, service, {"KAFKA_LISTENERS": "HOST://localhost:9092"})
+    kafka.wait_until_healthy()
+    assert "also has the data of cluster dev" in kafka.logs()
+    assert "127.0.0.1:9092 can be reached only inside" in kafka.logs()
+
+
 def test_sigterm_during_the_start_ends_the_container(
     image: Image, host: Host, service: Service
 ) -> None:

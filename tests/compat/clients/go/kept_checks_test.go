@@ -24,6 +24,9 @@ func TestLeavesADeadBrokerAndAFault(t *testing.T) {
 	cluster := kcluster.Start(t)
 	cluster.Fault("link", "1-3", "--delay", "1ms")
 	cluster.Kill("2")
+	if _, err := kcluster.Keep(); err == nil {
+		t.Fatal("Keep was accepted inside a test")
+	}
 }
 
 func TestFindsTheRecordsAndNoFault(t *testing.T) {
