@@ -1,6 +1,6 @@
 """Runs commands of `kcluster` in tests, without a new interpreter for each.
 
-    kcluster("status") --> server process: has imported all commands --fork--> runs the command
+    kcluster("status") --> server process: has built all commands --fork--> runs the command
 
 `program` and `write_program` do the same for commands with an input, and for shell scripts.
 
@@ -12,6 +12,7 @@ new process. Tests that stop or interrupt a command start a process of their own
 from __future__ import annotations
 
 import atexit
+import gc
 import importlib
 import marshal
 import os
@@ -23,6 +24,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+from functools import partial
 from pathlib import Path
 
 COMMAND_S = 60
@@ -103,7 +105,9 @@ def _close() -> None:
 
 def _serve(listener: socket.socket) -> None:
     main = importlib.import_module("kcluster.cli.main")
-    importlib.import_module("kcluster.cli.framework.loader").commands()
+    loader = importlib.import_module("kcluster.cli.framework.loader")
+    roots = {name: loader.commands(name) for name in loader.syntax().commands}
+    gc.freeze()  # A collection in a command would copy all pages of the server.
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel forgets ended commands at once
     # The test process closes our standard input at its end.
     while 0 not in select.select([listener, 0], [], [])[0]:
@@ -112,7 +116,7 @@ def _serve(listener: socket.socket) -> None:
         message = connection.recv(int.from_bytes(size), socket.MSG_WAITALL)
         if message and os.fork() == 0:
             listener.close()
-            _run(main.run, connection, streams, *marshal.loads(message))
+            _run(partial(main.run, roots=roots), connection, streams, *marshal.loads(message))
         for descriptor in (connection.detach(), *streams):
             os.close(descriptor)
 

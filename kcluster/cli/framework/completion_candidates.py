@@ -64,7 +64,7 @@ def _candidates(before: Sequence[str], current: str) -> Candidates:
 def _of_command(name: str, before: Sequence[str], current: str) -> Candidates:
     from kcluster.cli.framework import loader
 
-    command = loader.commands(name)
+    command = loader.syntax(name)
     path: list[str] = []
     rest = list(before)
     while hasattr(command, "commands") and rest:

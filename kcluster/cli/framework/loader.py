@@ -7,7 +7,7 @@ Each module has a Typer `app`. When the app has a name, its commands form a grou
 from __future__ import annotations
 
 import importlib
-from functools import partial
+from functools import cache, partial
 from typing import Any, Final
 
 import typer
@@ -65,6 +65,13 @@ def commands(name: str = "") -> Any:
         parameters.overrule(command, partial(precedence.overruled, path))
         parameters.precede(command, partial(_before, path))
     return root
+
+
+@cache
+def syntax(name: str = "") -> Any:
+    """Return the same as `commands`, for callers that only look up commands and options. They can
+    share one object, while running a command changes its options."""
+    return commands(name)
 
 
 def _before(command: str, context: Any) -> None:

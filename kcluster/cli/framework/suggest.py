@@ -124,7 +124,7 @@ class Commands(NamedTuple):
 
 def unknown_command(arguments: Sequence[str]) -> UsageError:
     """Return the error for a command line that names no command, with a suggestion."""
-    commands = Commands(loader.commands())
+    commands = Commands(loader.syntax())
     leading, rest = _leading_options(arguments)
     end = next((at for at, word in enumerate(rest) if word[:1] == "-"), len(rest))
     typed = rest[:end]
@@ -294,7 +294,7 @@ def _with_arguments(name: Words, tail: Words) -> Candidate:
 def extra_argument(arguments: Sequence[str]) -> UsageError | None:
     """Return the error for an argument that may be the name of a cluster, or the id of a broker,
     as in `down other` and `down 2`. None when it is neither."""
-    commands = Commands(loader.commands())
+    commands = Commands(loader.syntax())
     command, name, rest = commands.find(list(arguments))
     if any(param.param_type_name == "argument" for param in command.params):
         return None
@@ -324,7 +324,7 @@ def unknown_option(option: str, arguments: Sequence[str], context: Any) -> Usage
     if option in CONNECTION_OPTIONS:
         why = "this command uses connections of the cluster's owner, who need not authenticate"
         return refuse(why, _without_authentication(arguments, command))
-    commands = Commands(loader.commands())
+    commands = Commands(loader.syntax())
     _, name, rest = commands.find(list(arguments))
     if option in _positions(name):
         line = commands.suggested([_with_arguments(name, rest)])
@@ -419,7 +419,7 @@ def completed(hint: str, value: str | None, arguments: Sequence[str]) -> str:
         line += word.split("=", 1) if word[:2] == "--" else [word]
     places = [at for at, word in enumerate(line) if word == value]
     if flag and not places:
-        params = Commands(loader.commands(line[0])).find(line).command.params
+        params = Commands(loader.syntax(line[0])).find(line).command.params
         names = next((param.opts for param in params if flag[0] in param.opts), flag)
         places = [at for at in range(1, len(line)) if line[at - 1] in names]
     if places:

@@ -21,14 +21,7 @@ from kcluster.cli.framework.foreign_commands import (
 from kcluster.cli.framework.suggest import Commands, unknown_command
 from tests.support.cli.parsing import ALL
 
-ROOT = loader.commands()  # not the one that other tests share, because `main` changes its options
-KNOWN = Commands(ROOT)
-
-
-@pytest.fixture(autouse=True)
-def _commands(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Use the same commands for all command lines, because it takes long to make them."""
-    monkeypatch.setattr(loader, "commands", lambda name="": ROOT)
+KNOWN = Commands(loader.syntax())
 
 
 @pytest.mark.parametrize(
