@@ -28,7 +28,7 @@ unexport PYTHONDONTWRITEBYTECODE
 FUZZ_SECONDS ?= 60
 MODEL_EXAMPLES ?= 1000
 
-.PHONY: up setup setup-test setup-fuzz setup-browser setup-docs test check fix test-pure test-tui test-live test-extended test-extended-pure test-extended-tui test-extended-live test-portable test-macos-rules test-long test-catalogue test-java test-kafkas test-node test-browser test-clients test-environments test-image bench bench-kafka soak sim fuzz mutants screenshots docs lock
+.PHONY: up setup setup-test setup-fuzz setup-browser setup-docs test check fix test-pure test-live test-extended test-extended-pure test-extended-live test-portable test-macos-rules test-long test-catalogue test-java test-kafkas test-node test-browser test-clients test-environments test-image bench bench-kafka soak sim fuzz mutants screenshots docs lock
 
 up: $(RUN_READY)
 	@$(PY) -m kcluster.cli.main up
@@ -48,15 +48,15 @@ setup-browser:
 setup-docs:
 	@.ci/setup $(VENV) docs
 
-# The live tests run after the parts that need the processor, because the scheduler of Linux would
-# give it to their many clusters. The imitation of macOS runs alone: it reserves ports in another
-# way, and could take one from a cluster that starts.
+# The parts run at once, because live tests wait more than they work. Only the imitation of macOS
+# runs alone: it reserves ports in another way, and could take one from a cluster that starts.
 test: $(TEST_READY)
-	@$(PY) -m tests.run test-macos-rules check,test-pure test-live,test-tui
+	@$(PY) -m tests.run test-macos-rules check,test-pure,test-live
 
-# The tests that take about a second or more each. CI runs them after `make test`.
+# The tests that wait for seconds, or whose cases compute for over a quarter of a second. CI runs
+# them after `make test`.
 test-extended: $(TEST_READY)
-	@$(PY) -m tests.run test-extended-pure,test-extended-tui test-extended-live
+	@$(PY) -m tests.run test-extended-pure test-extended-live
 
 # Never writes. Types are also checked as on macOS, where some functions are missing. That concerns
 # only the files that import a module of the operating system.
@@ -73,15 +73,11 @@ fix: $(TEST_READY)
 	$(PY) -m ruff format .
 	$(PY) -m ruff check --fix .
 
-test-pure test-tui test-live: WHICH = not extended
-test-extended-pure test-extended-tui test-extended-live: WHICH = extended
+test-pure test-live: WHICH = not extended
+test-extended-pure test-extended-live: WHICH = extended
 
 test-pure test-extended-pure: $(TEST_READY)
-	$(PY) -m pytest -n auto --ignore tests/tui -m "$(WHICH) and not live and not long and not java and not kafkas and not node and not browser and not clients and not environments and not image"
-
-# The tests of the TUI mostly wait for Textual's timers, so they run beside another part.
-test-tui test-extended-tui: $(TEST_READY)
-	$(PY) -m pytest -n 2 -m "$(WHICH) and not long" tests/tui
+	$(PY) -m pytest -n auto -m "$(WHICH) and not live and not long and not java and not kafkas and not node and not browser and not clients and not environments and not image"
 
 # Of real processes, four files at a time: they wait more than they work. Those of a file share a
 # cluster. Files begin in the order of these directories, so that short ones are left for the end.

@@ -117,3 +117,9 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.freeze()
         gc.enable()
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Begin with the tests of the TUI. They mostly wait, so at the end of a run they would leave
+    the processors idle."""
+    items.sort(key=lambda item: not item.nodeid.startswith("tests/tui/"))

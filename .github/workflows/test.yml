@@ -37,4 +37,4 @@ jobs:
       - uses: actions/setup-python@v7
         with:
           python-version: ${{ matrix.python }}
-      - run: make test-pure test-tui test-live test-extended PYTHON=python
+      - run: make test-pure test-live test-extended PYTHON=python

@@ -83,6 +83,7 @@ METHODS = [
 ]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("client", "name", "parameter"), METHODS, ids=lambda each: getattr(each, "__name__", each)
 )

@@ -95,6 +95,7 @@ def test_sticky_does_not_assign_topics_without_subscribers() -> None:
     assert assignment == {"x": tps("b0")}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(200))
 def test_sticky_reaches_a_balanced_assignment_with_one_owner_for_each_partition(seed: int) -> None:
     chance = random.Random(seed)

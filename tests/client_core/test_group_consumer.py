@@ -145,6 +145,7 @@ def test_a_cooperative_member_that_leaves_during_a_rebalance_commits_all_partiti
     step_until(cluster, [second], lambda: is_shared(cluster, [second]) and committed(cluster))
 
 
+@pytest.mark.extended
 @BOTH
 def test_a_slow_program_keeps_its_partitions_until_its_next_poll(assignor: str) -> None:
     """A rebalance begins while the program works. Heartbeats continue, and the offsets of all its
@@ -354,6 +355,7 @@ def test_the_first_position_is_committed_before_anything_is_read() -> None:
     assert len(got) == 3 * 4
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("request_name", "code"),
     [

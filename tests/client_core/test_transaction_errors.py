@@ -64,6 +64,7 @@ ROWS = [
 ]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("request_name", "code", "then"), ROWS)
 def test_an_error_has_the_same_consequence_as_in_java(
     request_name: str, code: ErrorCode, then: Then

@@ -79,6 +79,7 @@ def test_a_killed_leader_is_replaced_and_comes_back(cluster: Cluster) -> None:
     assert {"Died", "Elected"} <= {event.event for event in cluster.events()}
 
 
+@pytest.mark.extended
 def test_clients_go_on_soon_after_their_leader_was_paused(cluster: Cluster) -> None:
     orders = cluster.topic("orders")
     orders.send("before")

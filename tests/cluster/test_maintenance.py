@@ -73,6 +73,7 @@ def test_a_move_to_a_broker_that_is_down_times_out_and_is_cancelled(cluster: Clu
     cluster.wait_for_reassignments()
 
 
+@pytest.mark.extended
 def test_a_wait_says_that_another_program_has_cancelled_a_reassignment(cluster: Cluster) -> None:
     [old] = cluster.topic("orders", replicas=1).isr
     dead = cluster.kill(1 if old != 1 else 2)

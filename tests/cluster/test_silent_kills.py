@@ -33,6 +33,7 @@ def fencings(cluster: Cluster, after_seq: int = 0) -> list[str]:
     return [event.text for event in events if event.event == "BrokerFenced"]
 
 
+@pytest.mark.extended
 def test_the_dead_leader_leads_until_its_session_ends_although_it_is_started(
     cluster: Cluster,
 ) -> None:
@@ -76,6 +77,7 @@ def test_only_sigkill_of_a_broker_can_be_silent(cluster: Cluster) -> None:
     assert cluster.status().is_healthy
 
 
+@pytest.mark.extended
 def test_like_kafka_a_kill_from_outside_is_silent_and_a_shutdown_is_not(live_home: object) -> None:
     with Cluster(2, SHORT_SESSION, like_kafka="4.3") as cluster:
         broker = cluster.status().brokers[1]

@@ -55,6 +55,7 @@ def test_deleted_sockets_are_created_again(toys: Toys, home: Path) -> None:
     assert set(cluster.states().values()) == {"running"}
 
 
+@pytest.mark.extended
 def test_a_cluster_stops_when_its_directory_is_moved_and_starts_there(
     toys: Toys, home: Path
 ) -> None:

@@ -78,6 +78,7 @@ def crate(body: str) -> dict[str, str]:
     return {"schemaType": "PROTOBUF", "schema": f'syntax = "proto3"; message Crate {{ {body} }}'}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("query", ["", "?normalize=true"])
 def test_a_protobuf_schema_is_found_as_java_prints_it(query: str) -> None:
     ask, seal, fields = InMemory(), "message Seal {}", "map<string, string> tags = 1; Seal s = 2;"

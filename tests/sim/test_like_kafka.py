@@ -7,7 +7,6 @@ from kcluster.sim.simulation import Simulation
 from tests.support.seeds import quick_first
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("seed", quick_first([3, 5, 7, 9, 14, 27], 1))
 def test_a_cluster_like_kafka_survives_the_faults_of_a_seed(seed, monkeypatch):
     monkeypatch.setitem(options.SETTINGS, "like.kafka", "4.4")

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import pytest
-
 from kcluster.sim.options import QUOTAS, draw
 from kcluster.sim.simulation import Simulation
 
 THROTTLING_SEED = 38
 
 
-@pytest.mark.extended
 def test_throttled_clients_finish_and_the_cluster_converges() -> None:
     assert QUOTAS in draw(THROTTLING_SEED).changes
     result = Simulation(THROTTLING_SEED, fault_ms=8_000).run()

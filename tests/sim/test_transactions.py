@@ -1,13 +1,10 @@
 """Simulations with transactions: some are committed and some aborted, whatever fails meanwhile."""
 
-import pytest
-
 from kcluster.check.history import FAIL, OK
 from kcluster.sim.clients.transactions import PAYMENTS
 from kcluster.sim.simulation import Simulation
 
 
-@pytest.mark.extended
 def test_transactions_are_committed_and_aborted_during_faults() -> None:
     simulation = Simulation(18, transactions=2, groups=0, fault_ms=5_000)
     result = simulation.run()

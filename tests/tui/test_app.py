@@ -289,6 +289,7 @@ def test_clicks_do_what_keys_do(monkeypatch: pytest.MonkeyPatch) -> None:
     assert done == ["kcluster kill-broker 2 --signal TERM", "kcluster kill-broker 2 --silent"]
 
 
+@pytest.mark.extended
 def test_keys_in_any_order_raise_no_error() -> None:
     view = View("dev", is_read_only=True)
     view.update(Update(examples.large(9, 200), []))

@@ -316,6 +316,7 @@ def test_a_question_lists_a_few_partitions_and_sums_up_the_others() -> None:
     assert actions.preview({orders[0]: 5}, {orders[0]: 9}, {})[1] == "4 records will be skipped"
 
 
+@pytest.mark.extended
 def test_a_group_is_deleted_after_a_question(monkeypatch: pytest.MonkeyPatch) -> None:
     done: list[str] = []
     monkeypatch.setattr(Top, "do", lambda self, action: done.append(action.command))

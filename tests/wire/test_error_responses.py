@@ -31,6 +31,7 @@ def test_a_refusal_has_the_error_in_each_version(api: Api) -> None:
         assert ERROR in errors(read), version
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("api", APIS.values(), ids=lambda api: api.name)
 def test_any_request_can_be_refused(api: Api) -> None:
     for version in range(api.versions.low, api.versions.high + 1):

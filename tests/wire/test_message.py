@@ -55,6 +55,7 @@ def test_each_version_of_a_message_is_decoded_as_it_was_encoded(cls: type[Messag
             assert sum(map(size_of, parts)) == len(data), f"version {version}"
 
 
+@pytest.mark.extended
 @every_class
 def test_a_message_that_is_cut_short_anywhere_is_refused(cls: type[Message]) -> None:
     for version in versions_of(cls):

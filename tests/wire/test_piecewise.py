@@ -139,6 +139,7 @@ def test_parts_have_whole_records_in_order(codec: Compression) -> None:
     assert read_records(batch) == found
 
 
+@pytest.mark.extended
 @every_codec
 def test_a_wrong_record_count_of_a_large_batch_is_refused(codec: Compression) -> None:
     batch = build_batch([Record(bytes(WHOLE_BYTES // 2))] * 3, compression=codec)

@@ -25,6 +25,7 @@ from tests.support.wire.record_strategies import BASE_MS, codecs, records
 every_codec = pytest.mark.parametrize("codec", list(Compression)[1:], ids=lambda c: c.name.lower())
 
 
+@pytest.mark.extended
 @given(records, codecs, st.booleans())
 def test_times_agree_with_read_records(
     given_records: list[Record], codec: Compression, is_stamped: bool
@@ -38,6 +39,7 @@ def test_times_agree_with_read_records(
     assert [has_key for _, _, has_key in skim(header, batch)] == [r.key is not None for r in read]
 
 
+@pytest.mark.extended
 @every_codec
 def test_large_values_are_skipped(codec: Compression) -> None:
     some = [Record(bytes(12 << 20), b"k", timestamp=5), Record(b"", None, timestamp=6)] * 2

@@ -47,6 +47,7 @@ def test_a_walk_agrees_with_read_records(given_records: list[Record], codec: Com
     assert [header[7] + w[2] for w in walked] == [r.timestamp for r in read]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("codec", list(Compression)[1:])
 def test_a_large_compressed_batch_is_walked_in_parts(codec: Compression) -> None:
     """Only one part is in memory at a time, and a second walk finds the same records."""

@@ -61,6 +61,7 @@ def listed(records: list[Record]) -> list[Record]:
     return [Record(r.value, r.key, list(r.headers), r.timestamp, r.offset) for r in records]
 
 
+@pytest.mark.extended
 @settings(max_examples=60)
 @given(records=some_records, codec=st.sampled_from(Compression), base=st.integers(0, 2**40))
 def test_records_are_decoded_as_they_were_encoded(

@@ -432,6 +432,7 @@ loop.run_forever()
 """
 
 
+@pytest.mark.extended
 def test_an_arena_is_not_used_again_before_a_stopped_receiver_has_got_its_bytes(line: Line) -> None:
     one = line.open(1)
     endpoint = f"ipc://{line.directory}/reader"

@@ -89,6 +89,7 @@ def test_a_failed_read_raises_disk_error(tmp_path: Path) -> None:
     assert raised.value.errno == errno.EISDIR
 
 
+@pytest.mark.extended
 def test_the_number_of_open_files_is_limited_and_all_are_closed(tmp_path: Path) -> None:
     gc.collect()
     before = descriptors()

@@ -275,6 +275,7 @@ def test_a_reply_of_buffers_and_files_is_sent_in_order(harness: Any) -> None:
     assert harness.read(client, 3 * len(reply)) == 3 * reply
 
 
+@pytest.mark.extended
 def test_a_file_that_is_deleted_or_renamed_while_it_is_sent_is_sent_completely(
     harness: Any,
 ) -> None:

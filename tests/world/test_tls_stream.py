@@ -75,6 +75,7 @@ def test_a_client_that_sends_a_request_and_ends_is_heard(harness: TlsHarness) ->
     assert not serving.connections
 
 
+@pytest.mark.extended
 def test_the_end_of_a_connection_is_told_to_its_client(harness: TlsHarness) -> None:
     harness.serve()
     client = harness.connect()

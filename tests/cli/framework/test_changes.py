@@ -80,7 +80,6 @@ def reached(run: Run, monkeypatch: pytest.MonkeyPatch) -> list[Target]:
     return targets
 
 
-@pytest.mark.extended
 def test_a_read_only_name_refuses_every_change(
     run: Run, reached: list[Target], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -47,7 +47,6 @@ def test_a_command_authenticates(
     assert "hidden" not in errors
 
 
-@pytest.mark.extended
 def test_a_saved_name_means_the_address_and_the_credentials(
     broker: SecureBroker,
     directory: Path,

@@ -28,6 +28,7 @@ def examples(path: tuple[str, ...]) -> list[list[str]]:
     return found
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("path", ALL, ids=" ".join)
 def test_help_fits_and_has_examples_that_parse(
     path: tuple[str, ...], capsys: pytest.CaptureFixture[str]

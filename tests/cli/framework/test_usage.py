@@ -160,6 +160,7 @@ def test_output_that_cannot_be_written_is_an_error() -> None:
     assert "Traceback" not in done.stderr
 
 
+@pytest.mark.extended
 def test_a_command_works_without_output_streams() -> None:
     assert in_a_shell("version >&-").returncode == 0
     assert in_a_shell("ls 2>&-").returncode == 0
@@ -177,6 +178,7 @@ def test_help_names_every_command_once(capsys: pytest.CaptureFixture[str]) -> No
         assert text.count(f"\n  {command} ") == (command != "groups")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("command", COMMANDS)
 def test_every_command_has_help(command: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main.run([command, "--help"]) == 0

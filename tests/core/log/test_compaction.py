@@ -438,6 +438,7 @@ def test_a_lookup_by_timestamp_ignores_empty_batches(seed: int) -> None:
             assert response[:2] == (due.offset, due.timestamp)
 
 
+@pytest.mark.extended
 def test_a_follower_can_catch_up_from_every_offset() -> None:
     leader, writer = gappy()
     end = leader.log.log_end_offset

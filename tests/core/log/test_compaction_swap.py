@@ -123,6 +123,7 @@ def check_after(bench: Bench, writer: Writer) -> None:
 # --- changes during a compaction ------------------------------------------------------------
 
 
+@pytest.mark.extended
 def test_the_log_may_change_while_it_is_compacted() -> None:
     for seed in range(40):
         random = Random(seed)

@@ -7,6 +7,7 @@ is not above the requested one, and the offset where the next epoch starts.
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
@@ -133,6 +134,7 @@ def _cache(log: list[int]) -> LeaderEpochs:
     return cache
 
 
+@pytest.mark.extended
 @settings(max_examples=EXAMPLES * 5)
 @given(RUNS, RUNS, RUNS)
 def test_two_logs_agree_after_truncation_and_keep_their_common_records(

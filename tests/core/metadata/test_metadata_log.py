@@ -291,6 +291,7 @@ RECORDS: st.SearchStrategy[r.Record] = st.one_of(
 )
 
 
+@pytest.mark.extended
 @settings(max_examples=60)
 @given(
     decisions=st.lists(st.lists(RECORDS, min_size=1, max_size=3), max_size=20),

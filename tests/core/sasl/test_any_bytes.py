@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -45,6 +46,7 @@ def test_no_message_is_too_strange(messages: list[bytes]) -> None:
                 break
 
 
+@pytest.mark.extended
 @given(
     st.dictionaries(st.sampled_from(["alg", "kid", "crit"]), VALUES | st.just("RS256")),
     st.dictionaries(st.sampled_from(["exp", "nbf", "iat", "sub", "iss", "aud"]), VALUES),

@@ -31,6 +31,7 @@ def test_a_signed_token_names_the_user_and_its_end() -> None:
     assert read(maker.signed({**CLAIMS, "name": " bob "}), user_claim="name")[0] == "bob"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("changes", "why"),
     [

@@ -88,6 +88,7 @@ def test_all_records_are_deleted_by_offset_end_and_what_is_beyond_is_refused(
     assert [m.offset() for m in killing.read_all(cluster.bootstrap, topic)] == [10]
 
 
+@pytest.mark.extended
 def test_a_deletion_waits_for_a_paused_replica(
     cluster: LiveCluster, admin: AdminClient, topic: str
 ) -> None:

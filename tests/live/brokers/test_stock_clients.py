@@ -139,6 +139,7 @@ def test_kcat_writes_and_reads(bootstrap: str, topic: str, codec: str) -> None:
 # --- reading in any order -------------------------------------------------------------------
 
 
+@pytest.mark.extended
 def test_a_stock_consumer_goes_anywhere_and_back_again(bootstrap: str, topic: str) -> None:
     import confluent_kafka
 

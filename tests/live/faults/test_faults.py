@@ -95,6 +95,7 @@ def test_a_split_elects_a_leader_on_the_side_of_the_controller(
     assert elected["causes"][1].startswith(f"link {leader}/{others},coordinator drops all messages")
 
 
+@pytest.mark.extended
 def test_nothing_is_lost_when_messages_are_late_repeated_out_of_order_or_dropped(
     cluster: LiveCluster, topic: str
 ) -> None:

@@ -85,6 +85,7 @@ def kcluster(*arguments: str) -> tuple[int, str]:
 # --- nothing wrong --------------------------------------------------------------------------
 
 
+@pytest.mark.extended
 def test_a_load_on_a_sound_cluster_finds_everything_on_every_replica(cluster: LiveCluster) -> None:
     code, text = kcluster(
         "load", "-c", cluster.name, "-t", "load-sound", "--duration", "2s", "--rate", "2000",

@@ -35,6 +35,7 @@ def test_a_group_skips_nothing_while_members_come_and_go_and_its_coordinator_is_
     run_soundly(group_brokers, quick([library]))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("library", ["confluent-kafka", KAFKA_PYTHON])
 def test_a_cooperative_group_goes_on_reading_what_its_members_keep(
     group_brokers: Brokers, library: str

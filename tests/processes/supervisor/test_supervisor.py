@@ -330,6 +330,7 @@ def test_the_files_of_a_killed_ephemeral_cluster_are_deleted_at_the_next_start(t
     assert not left.exists()
 
 
+@pytest.mark.extended
 def test_a_start_waits_beyond_its_timeout_while_log_recovery_makes_progress(
     toys: Toys, home: Path
 ) -> None:
@@ -346,6 +347,7 @@ def test_a_start_waits_beyond_its_timeout_while_log_recovery_makes_progress(
     assert cluster.states()[1] == "running"
 
 
+@pytest.mark.extended
 def test_a_start_fails_when_log_recovery_makes_no_progress(toys: Toys, home: Path) -> None:
     misbehave(home, 1, "stalls")
     refused = toys(brokers=1, timeout_ms=2000).read()

@@ -57,6 +57,7 @@ def test_the_address_of_a_draft_may_end_in_a_hash_as_redpanda_24958_asks(end: st
         schema({"$schema": f"https://json-schema.org/draft/2020-12/schema{end}", **limit})
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("source", "message"),
     [

@@ -177,6 +177,7 @@ def test_imports_come_from_references_and_stay_in_the_serialized_form() -> None:
     assert schema.encode({"order": {"price": {"units": 1}}}) == b"\0\n\4*\2\x10\1"
 
 
+@pytest.mark.extended
 def test_the_files_of_features_need_no_reference() -> None:
     imports = [f'import "google/protobuf/{name}_features.proto";' for name in ("cpp", "go", "java")]
     option = "option features.(pb.java).legacy_closed_enum = true;"
@@ -397,6 +398,7 @@ def test_java_prints_groups_after_the_other_fields() -> None:
     assert first.identity() == second.identity()
 
 
+@pytest.mark.extended
 def test_schemas_in_which_java_finds_a_type_at_other_positions_differ() -> None:
     schemas = crate(SEAL, TAGS), crate(ENTRIES, ENTRY, SEAL), crate("message B {}", SEAL, TAGS)
     assert len({each.identity() for each in (*schemas, crate(SEAL, "message B {}", TAGS))}) == 4

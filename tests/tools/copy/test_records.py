@@ -135,6 +135,7 @@ def test_only_a_few_partitions_at_a_time_have_records_in_memory() -> None:
 # --- interruptions
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("passes_all")
 @pytest.mark.parametrize("seed", range(30))
 def test_each_record_arrives_once_whatever_happens_between_the_runs(seed: int) -> None:

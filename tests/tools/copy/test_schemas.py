@@ -34,6 +34,7 @@ def source() -> Direct:
     return registry
 
 
+@pytest.mark.extended
 def test_a_copy_that_is_killed_at_any_write_is_completed_by_the_next(source: Direct) -> None:
     written = len(source.store.log)
     for writes in itertools.count():

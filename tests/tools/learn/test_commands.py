@@ -25,7 +25,6 @@ def news_until_idle(commands: Commands) -> list[Printed | Ended]:
     return found + commands.news()
 
 
-@pytest.mark.extended
 def test_commands_run_in_their_order_until_one_fails() -> None:
     commands = Commands("no-such-cluster")
     missing = "kill -9 consume learn-first"

@@ -166,6 +166,7 @@ def test_input_that_is_not_json_gets_only_the_tombstone(app: Scripted) -> None:
 # --- trials that were not compared, or could not have shown a loss --------------------------
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", [Kind.STUCK, Kind.CRASH_LOOP])
 @pytest.mark.parametrize("name", NAMES)
 def test_only_the_malformed_record_may_keep_a_program_from_finishing(

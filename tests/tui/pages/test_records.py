@@ -142,6 +142,7 @@ def test_one_partition_can_be_shown_alone(screen: Screen) -> None:
     assert "all partitions" in screen.see(SMALL, *OPEN_MADE, "right", "left")
 
 
+@pytest.mark.extended
 def test_the_format_changes_how_contents_are_shown(screen: Screen) -> None:
     screen.topic.write(0, Record(b'{"a":  1}', timestamp=NOON_MS))
     assert '{"a":1}' in screen.see(SMALL, *OPEN_MADE, ['{"a"'])

@@ -114,6 +114,7 @@ def two_topics(request: Any, field: str) -> Any:
 # --- all APIs -----------------------------------------------------------------------------
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("api", APIS.values(), ids=lambda api: api.name)
 def test_without_permissions_every_version_is_refused(
     stage: Stage, broker: Member, api: Api

@@ -88,6 +88,7 @@ def outcome(seed: int) -> tuple[Any, ...]:
     return responses, leader.closed, leader.records(), stage[2].records()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", quick_first(range(40), 12))
 def test_the_short_way_and_the_general_one_agree(
     seed: int, monkeypatch: pytest.MonkeyPatch

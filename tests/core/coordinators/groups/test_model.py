@@ -402,6 +402,7 @@ class Run:
         self.end()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", quick_first(range(150), 50))
 def test_all_answers_of_a_group_follow_from_its_committed_log(seed: int) -> None:
     Run(seed).go()

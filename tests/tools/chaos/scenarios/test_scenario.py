@@ -171,7 +171,6 @@ def test_a_command_that_cannot_be_parsed_is_refused_before_the_run(
     assert why in printed.err and not printed.out
 
 
-@pytest.mark.extended
 def test_the_check_of_commands_runs_none(tmp_path: Path) -> None:
     path = tmp_path / "right.toml"
     path.write_text(STEP.replace("heal", "kill-broker {leader} -c nowhere"))

@@ -131,6 +131,7 @@ def test_a_topology_that_cannot_work_is_refused(topology, text):
     assert raised.value.code == ErrorCode.STREAMS_INVALID_TOPOLOGY
 
 
+@pytest.mark.extended
 def test_any_topology_is_refused_or_configured_whatever_the_order_of_its_parts():
     random, ready = Random(1), 0
 
