@@ -53,8 +53,7 @@ setup-docs:
 test: $(TEST_READY)
 	@$(PY) -m tests.run test-macos-rules check,test-pure,test-live
 
-# The tests that wait for seconds, or whose cases compute for over a quarter of a second. CI runs
-# them after `make test`.
+# The slower tests, whose code the quick ones mostly cover too. CI runs them after `make test`.
 test-extended: $(TEST_READY)
 	@$(PY) -m tests.run test-extended-pure test-extended-live
 
@@ -79,10 +78,12 @@ test-extended-pure test-extended-live: WHICH = extended
 test-pure test-extended-pure: $(TEST_READY)
 	$(PY) -m pytest -n auto -m "$(WHICH) and not live and not long and not java and not kafkas and not node and not browser and not clients and not environments and not image"
 
-# Of real processes, four files at a time: they wait more than they work. Those of a file share a
+# Of real processes, several files at a time: they wait more than they work. Those of a file share a
 # cluster. Files begin in the order of these directories, so that short ones are left for the end.
+test-live: FILES = 3
+test-extended-live: FILES = 4
 test-live test-extended-live: $(TEST_READY)
-	$(PY) -m pytest -n 4 --dist loadfile -m "$(WHICH) and live and not long" \
+	$(PY) -m pytest -n $(FILES) --dist loadfile -m "$(WHICH) and live and not long" \
 		tests/pytest_plugin tests/processes tests/cluster tests/live
 
 # The live tests, and those of files, sockets and processes, on Linux with macOS imitated:

@@ -34,17 +34,6 @@ settings.register_profile("seeded", deadline=None, derandomize=True)
 settings.load_profile("seeded")
 
 
-@pytest.fixture(scope="session", autouse=True)
-def _examples_depend_on_the_seed_alone() -> Iterator[None]:
-    """Hypothesis also draws constants that it finds in the source of all imported modules. The
-    examples of a test would then depend on which other tests its process has loaded. Hypothesis has
-    no setting for this."""
-    with pytest.MonkeyPatch.context() as patch:
-        if settings().derandomize:
-            patch.setattr(providers, "_get_local_constants", providers.Constants)
-        yield
-
-
 @pytest.fixture(autouse=True)
 def _no_command_line() -> Iterator[None]:
     """Reset what a command line stores in global variables: its -q, -c and -b."""
@@ -98,6 +87,14 @@ def _librdkafka_clients() -> int:
         with contextlib.suppress(OSError):  # The thread has just ended.
             count += file.read_text() == "rdk:main\n"
     return count
+
+
+def pytest_sessionstart() -> None:
+    """Let the examples of Hypothesis depend on the seed alone. It also draws constants that it
+    finds in the source of all imported modules, so the examples of a test would depend on which
+    other tests its process has loaded. Hypothesis has no setting for this."""
+    if settings().derandomize:
+        providers._get_local_constants = providers.Constants
 
 
 def pytest_configure(config: pytest.Config) -> None:

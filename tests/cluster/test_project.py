@@ -172,6 +172,7 @@ def test_what_a_broker_refuses_names_its_line(plain: Cluster) -> None:
         applied(plain, '[topics.s]\nconfig."max.message.bytes" = 100\nrecords = "big.jsonl"')
 
 
+@pytest.mark.extended
 def test_a_reset_with_a_wrong_file_deletes_nothing(plain: Cluster) -> None:
     describe("[topics.orders]\npartitions = 0")
     done = kcluster("reset", "-c", plain.name)

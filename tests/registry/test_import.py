@@ -96,6 +96,7 @@ def test_a_file_that_cannot_be_compiled_is_served_and_its_records_name_the_flaw(
         registry.register("1", Entry('syntax = "proto3"; message Old {}', PROTOBUF))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "entry",
     [

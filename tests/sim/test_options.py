@@ -22,6 +22,7 @@ def test_a_seed_has_the_same_options_every_time() -> None:
     assert "\n" not in str(draw(7))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_kind_of_fault_exists_in_some_seeds_and_not_in_others(
     kind: str, drawn: list[Options]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from kcluster.sim.options import QUOTAS, draw
 from kcluster.sim.simulation import Simulation
 
@@ -16,6 +18,7 @@ def test_throttled_clients_finish_and_the_cluster_converges() -> None:
     assert result.reached["fetch withheld"] > 0
 
 
+@pytest.mark.extended
 def test_some_seeds_have_quotas_and_most_have_none() -> None:
     count = sum(QUOTAS in draw(seed).changes for seed in range(1, 1001))
     assert 100 < count < 250

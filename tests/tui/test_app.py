@@ -51,6 +51,7 @@ def test_every_key_has_its_method() -> None:
             assert hasattr(kind, f"{prefix}_{entry.action.partition('(')[0]}"), (kind, entry)
 
 
+@pytest.mark.extended
 def test_the_screen_starts_before_the_code_of_its_other_pages_is_imported() -> None:
     """Textual takes most of the half second in which the TUI should be there."""
     slow = (
@@ -74,6 +75,7 @@ def test_no_two_pages_of_the_bar_have_the_same_key() -> None:
     assert not general & set(letters)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("keys", "result"),
     [("qq", LEAVE_RUNNING), ("qs", STOP_CLUSTER), (["ctrl+c", "q"], LEAVE_RUNNING)],
@@ -170,6 +172,7 @@ def test_a_digit_chooses_a_signal_when_no_broker_has_that_id(
     assert done == ["kcluster kill-broker 1 --signal INT"]
 
 
+@pytest.mark.extended
 def test_a_read_only_screen_runs_no_commands() -> None:
     view = examples.view_after_a_kill()
     view.is_read_only = True

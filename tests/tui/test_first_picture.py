@@ -51,6 +51,7 @@ def test_an_error_before_the_application_restores_the_terminal(
     assert LEAVE_ALTERNATE_SCREEN in capsys.readouterr().out
 
 
+@pytest.mark.extended
 def test_the_first_picture_needs_no_textual() -> None:
     program = "import sys, kcluster.tui.first_picture; sys.exit('textual' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0

@@ -106,6 +106,7 @@ def test_the_page_of_a_share_group_shows_records_that_wait_for_their_dead_letter
     assert "has ended; waits for the write to dlq.jobs" in shown((80, 24), ["enter"], watch)
 
 
+@pytest.mark.extended
 def test_groups_are_found_by_state_and_topic() -> None:
     text = shown((80, 24), [*"/empty", "enter"])
     assert "archive" in text
@@ -208,6 +209,7 @@ def test_a_group_that_was_deleted_says_so() -> None:
     assert "does not exist any more" in asyncio.run(run())
 
 
+@pytest.mark.extended
 def test_every_row_fits_for_each_size() -> None:
     app = Top(examples.view_after_a_kill())
     groups = Groups(app)

@@ -37,6 +37,7 @@ def test_shortened_text_ends_with_an_ellipsis(text: str, width: int, shown: str)
     assert cut(text, width) == shown
 
 
+@pytest.mark.extended
 @given(st.text(max_size=30), st.integers(0, 40))
 def test_text_is_exactly_as_wide_as_asked(text: str, width: int) -> None:
     text = clean(text)

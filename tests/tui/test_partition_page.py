@@ -43,6 +43,7 @@ def view(monkeypatch: pytest.MonkeyPatch) -> View:
     return view
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("size", [(120, 40), (80, 24), (60, 16)])
 def test_the_page_says_who_leads_and_why_above_the_picture(
     view: View, size: tuple[int, int]

@@ -152,6 +152,7 @@ def only_own_garbage() -> Iterator[None]:
     gc.unfreeze()
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("only_own_garbage")
 def test_nine_brokers_and_a_thousand_partitions_are_drawn_in_time() -> None:
     view = View("large")

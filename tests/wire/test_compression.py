@@ -31,6 +31,7 @@ def test_incompressible_data_is_returned(codec: Compression) -> None:
     assert decompress(compress(noise, codec), codec, LIMIT) == noise
 
 
+@pytest.mark.extended
 @every_codec
 def test_a_bomb_is_refused_with_little_memory(codec: Compression) -> None:
     bomb = compress(bytes(64 << 20), codec)

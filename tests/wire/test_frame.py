@@ -59,6 +59,7 @@ def test_the_golden_frames_are_read() -> None:
     assert header == RequestHeader(3, 1, 7, "kclus")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("api", APIS.values(), ids=lambda api: api.name)
 def test_kio_reads_our_request_headers(api) -> None:
     for version in range(api.versions.low, api.versions.high + 1):
@@ -74,6 +75,7 @@ def test_kio_reads_our_request_headers(api) -> None:
         assert struct.unpack_from(">i", frame)[0] == len(frame) - 4
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("api", APIS.values(), ids=lambda api: api.name)
 def test_response_headers_are_decoded_as_they_were_encoded(api) -> None:
     for version in range(api.versions.low, api.versions.high + 1):

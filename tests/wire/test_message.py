@@ -68,6 +68,7 @@ def test_a_message_that_is_cut_short_anywhere_is_refused(cls: type[Message]) -> 
                 pytest.fail(f"{size} of {len(data)} bytes are enough in version {version}")
 
 
+@pytest.mark.extended
 @settings(max_examples=300)
 @given(data=st.binary(max_size=200), random=st.randoms(use_true_random=True))
 def test_random_bytes_raise_no_unexpected_error(data: bytes, random: Random) -> None:
@@ -79,6 +80,7 @@ def test_random_bytes_raise_no_unexpected_error(data: bytes, random: Random) -> 
     decode(cls, encode(message, version), version)
 
 
+@pytest.mark.extended
 @settings(max_examples=300)
 @given(random=st.randoms(use_true_random=True))
 def test_a_flipped_byte_raises_no_unexpected_error(random: Random) -> None:

@@ -53,6 +53,7 @@ def test_parts_are_compressed_together(codec: Compression, sample: str) -> None:
     assert b"".join(unpack(packed, codec)) == data
 
 
+@pytest.mark.extended
 @every_codec
 def test_a_large_batch_needs_only_the_memory_for_a_piece(codec: Compression) -> None:
     million = bytes(1 << 20)

@@ -147,6 +147,7 @@ def test_other_connections_do_not_wait_for_a_muted_one(harness: Any) -> None:
     muted.close()
 
 
+@pytest.mark.extended
 def test_large_frames_of_many_clients_arrive_complete(harness: Any) -> None:
     server = harness.serve()
     bodies = {}
@@ -224,6 +225,7 @@ def test_memory_grows_with_the_received_bytes_not_with_the_announced_length(harn
     assert rss_bytes(os.getpid()) - before < 20_000_000
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("large_frames")
 def test_a_large_frame_and_the_next_one_arrive_complete(harness: Any) -> None:
     server = harness.serve()

@@ -123,6 +123,7 @@ def test_each_shell_reads_its_script(shell: Shell, capsys: pytest.CaptureFixture
     assert (done.returncode, done.stderr) == (0, "")
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(shutil.which("bash") is None, reason="bash is not installed")
 def test_bash_completes(home: Path) -> None:
     script = f"""

@@ -59,6 +59,7 @@ def shown(line: str) -> list[str]:
     return shlex.split(match[1], comments=True) if match else []
 
 
+@pytest.mark.extended
 def test_first_sentences_fit_into_the_list_of_commands(capsys: pytest.CaptureFixture[str]) -> None:
     for group in ([], *([name] for name in command_hints.GROUPS)):
         assert main.run([*group, "--help"]) == 0
@@ -77,6 +78,7 @@ def test_the_help_lists_each_command_under_one_heading(capsys: pytest.CaptureFix
     assert sorted(name for names in listed for name in names) == sorted(shown)
 
 
+@pytest.mark.extended
 def test_the_help_of_a_group_lists_its_commands(capsys: pytest.CaptureFixture[str]) -> None:
     for name, made in ROOT.commands.items():
         if hasattr(made, "commands"):
@@ -95,6 +97,7 @@ def test_every_command_can_be_quiet() -> None:
         assert flags.count("-q") == flags.count("--quiet") == 1, path
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("path", ALL, ids=" ".join)
 def test_every_option_has_a_help_text(path: tuple[str, ...]) -> None:
     made = ROOT

@@ -103,6 +103,7 @@ def test_an_argument_that_looks_like_help_does_not_hide_the_config_file(run: Run
     assert run("produce orders -- -h", 'cluster = "x"') == ["x"]
 
 
+@pytest.mark.extended
 def test_the_first_place_wins_with_any_option(run: Run) -> None:
     address = f'[topic.ls]\nbootstrap = "{PROD}"'
     assert run("topic ls", address) == [PROD]
@@ -119,6 +120,7 @@ def test_the_first_place_wins_with_any_option(run: Run) -> None:
     assert run("topic ls --client-config admin", address, **variable) == [f"admin@{PROD}"]
 
 
+@pytest.mark.extended
 def test_a_password_goes_only_to_the_cluster_for_which_it_was_written(
     run: Run, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -152,6 +152,7 @@ def test_values_of_options_are_accepted_in_any_letter_case(
     assert "there is no cluster dev" in capsys.readouterr().err
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="the system has no /dev/full")
 def test_output_that_cannot_be_written_is_an_error() -> None:
     done = in_a_shell("version > /dev/full")
@@ -214,6 +215,7 @@ def test_without_a_terminal_a_table_has_no_colours_and_is_not_cut_off(
     assert text.splitlines()[1].split()[1] == "-"
 
 
+@pytest.mark.extended
 def test_servers_do_not_import_libraries_of_the_command_line_or_the_tui() -> None:
     code = (
         "import sys; import kcluster.processes.__main__, kcluster.processes.supervisor.startup,"
@@ -231,6 +233,7 @@ def test_version_is_a_command_and_an_option(capsys: pytest.CaptureFixture[str]) 
     assert first.startswith("kcluster ")
 
 
+@pytest.mark.extended
 def test_no_command_imports_pydantic() -> None:
     """Typer 0.29 needs it to read values, which kcluster reads itself."""
     code = """if True:
@@ -242,6 +245,7 @@ def test_no_command_imports_pydantic() -> None:
     subprocess.run([sys.executable, "-c", code], check=True, stderr=subprocess.DEVNULL)
 
 
+@pytest.mark.extended
 def test_a_command_without_a_table_does_not_import_rich() -> None:
     code = (
         "import sys; from kcluster.cli import main; main.run(['version']);"

@@ -185,6 +185,7 @@ def test_without_the_feature_or_a_plugin_the_apis_are_unsupported() -> None:
     assert errors_of(groups.ask(beat(), 1)) == errors_of(groups.ask(DESCRIBE, 1)) == unsupported
 
 
+@pytest.mark.extended
 def test_other_groups_do_not_import_the_code_of_streams_groups() -> None:
     program = (
         "import sys; from tests.support.core.broker import groups_stage, heartbeats;"

@@ -66,6 +66,7 @@ def test_a_new_topic_is_even_in_racks_of_one_size(
         assert sizes[0] - sizes[-1] <= 1
 
 
+@pytest.mark.extended
 @given(st.integers(1, 8), st.lists(st.integers(1, 6), min_size=2, max_size=8), st.data(), seeds)
 def test_a_topic_that_grows_stays_even(
     brokers: int, steps: list[int], data: st.DataObject, seed: int
@@ -80,6 +81,7 @@ def test_a_topic_that_grows_stays_even(
         assert difference(image, Load(placed).replicas) <= 2
 
 
+@pytest.mark.extended
 @given(st.lists(st.sampled_from("abc"), min_size=3, max_size=5), st.integers(1, 3), seeds)
 def test_no_other_followers_are_more_even_in_any_racks(
     racks: list[str], added: int, seed: int
@@ -103,6 +105,7 @@ def test_no_other_followers_are_more_even_in_any_racks(
     assert counts(chosen) == min(map(counts, product(*allowed)))
 
 
+@pytest.mark.extended
 @given(st.integers(1, 7), st.lists(st.integers(1, 8), max_size=20), seeds)
 def test_the_leaders_of_many_topics_are_even_in_the_cluster(
     brokers: int, topics: list[int], seed: int

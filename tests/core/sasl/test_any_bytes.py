@@ -31,6 +31,7 @@ VALUES = st.recursive(
 )
 
 
+@pytest.mark.extended
 @given(st.lists(MESSAGES, min_size=1, max_size=3))
 def test_no_message_is_too_strange(messages: list[bytes]) -> None:
     exchanges: list[Any] = [

@@ -67,6 +67,7 @@ def test_is_answered_as_it_must_be(siege: Siege, begun: Target, name: str) -> No
     assert max(found["peak_mib"]) < PEAK_MIB, found
 
 
+@pytest.mark.extended
 def test_connections_beyond_the_bound_are_refused_and_those_below_are_served(siege: Siege) -> None:
     target = siege.target
     served = Connection(target.address)
@@ -94,5 +95,6 @@ def test_strangers_on_the_bus_are_not_heard(besieged: LiveCluster, siege: Siege)
     assert siege.beside.await_taken(3)
 
 
+@pytest.mark.extended
 def test_a_first_frame_that_does_not_end_in_time_is_cut_off(begun: Target) -> None:
     wait_until(lambda: hostile_frames.states(begun)["closed"] == len(begun.held), "cut off")

@@ -114,6 +114,7 @@ def test_every_command_that_reads_is_walked() -> None:
     assert missing == NOT_WALKED
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("line", [*SHOWING, *OTHERS])
 def test_a_name_stays_text(line: str, named: LiveCluster) -> None:
     done = run(line, named)

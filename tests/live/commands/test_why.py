@@ -106,6 +106,7 @@ def written(cluster: LiveCluster, topic: str) -> int:
     )
 
 
+@pytest.mark.extended
 def test_a_pause_is_the_cause_of_what_follows(cluster: LiveCluster, topic: str) -> None:
     victim = cluster.leader(topic)
     cluster.pause(victim)

@@ -33,6 +33,7 @@ run = ["kill-broker {leader} --restart-after 200ms", "fault link {random}-all --
 """
 
 
+@pytest.mark.extended
 def test_a_program_runs_while_a_scenario_breaks_its_cluster(
     tmp_path: Path, live_home: object
 ) -> None:

@@ -413,6 +413,7 @@ def test_a_load_whose_whole_cluster_dies_is_judged_by_what_it_left(
     assert [replica.is_in_sync for replica in report.replicas] == [False] * 3
 
 
+@pytest.mark.extended
 def test_a_replica_that_stays_away_is_said(cluster: LiveCluster, topic: str) -> None:
     made = load(cluster, topic, settle_s=0.2)
     cluster.kill(3)

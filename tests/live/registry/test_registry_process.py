@@ -164,6 +164,7 @@ def test_passwords_and_acls_count_from_the_next_request_on(
     assert ask(secured, login=basic(admin.user, admin.password)) == (200, ["orders-value"])
 
 
+@pytest.mark.extended
 def test_a_token_names_the_user(secured: Cluster) -> None:
     secured.allow("bob", "read", topic="_schemas")
     assert ask(secured, login=bearer("bob"))[0] == 200

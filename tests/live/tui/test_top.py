@@ -270,6 +270,7 @@ def test_members_join_read_and_leave_a_group_by_keys(cluster: LiveCluster) -> No
     assert not psutil.wait_procs(members, timeout=SEEN_S)[1], "a member outlives the screen"
 
 
+@pytest.mark.extended
 def test_a_load_runs_from_the_screen_and_is_judged(cluster: LiveCluster) -> None:
     async def story(screen: Screen) -> None:
         await screen.press("g")
@@ -298,6 +299,7 @@ def test_a_load_that_cannot_start_says_why(
     play(story)
 
 
+@pytest.mark.extended
 def test_a_supervisor_that_ends_leaves_a_screen_that_says_so(
     own_cluster: Callable[..., LiveCluster], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -343,6 +343,7 @@ def test_members_of_a_share_group_join_and_no_partition_moves() -> None:
     assert event.text == "jobs is stable with 2 members: b@host joined"
 
 
+@pytest.mark.extended
 def test_of_many_groups_few_are_described_and_changed_ones_first(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -26,6 +26,7 @@ def hosts_in(directory: Path) -> list[object]:
     return [name.value for name in names]
 
 
+@pytest.mark.extended
 def test_a_new_cluster_gets_a_ca_and_a_certificate_that_only_its_owner_can_read(
     tmp_path: Path,
 ) -> None:

@@ -200,6 +200,7 @@ def test_ports_that_another_cluster_has_reserved_are_not_used(
     assert [broker.port for broker in again.cluster.brokers] == block
 
 
+@pytest.mark.extended
 def test_the_port_of_a_removed_broker_is_free_again(tmp_path: Path) -> None:
     made = claimed()
     made.set_up_brokers(2, None)

@@ -172,6 +172,7 @@ def test_concurrent_commands_start_each_process_once(workdir: Workdir) -> None:
     asyncio.run(run())
 
 
+@pytest.mark.extended
 def test_the_code_of_the_servers_starts_no_thread_when_it_is_imported() -> None:
     """macOS may end a process that is forked from one with threads. The modules named here use
     system libraries of macOS that start some."""

@@ -26,6 +26,7 @@ print("goes on", file=sys.stderr)
 """
 
 
+@pytest.mark.extended
 def test_a_supervisor_does_not_wait_for_a_program_that_reads_nothing() -> None:
     """The library stops reading when the cluster is up. Each restart of a broker writes a line."""
     with subprocess.Popen(

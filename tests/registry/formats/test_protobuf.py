@@ -167,6 +167,7 @@ def test_confluents_options_need_neither_a_reference_nor_an_import() -> None:
     assert 'key: "k"' in proto(text).text
 
 
+@pytest.mark.extended
 def test_imports_come_from_references_and_stay_in_the_serialized_form() -> None:
     """karapace 1263"""
     text = PROTO3 + 'import "shop.proto"; message A { shop.Order order = 1; }'
@@ -240,6 +241,7 @@ def test_a_wrong_schema_is_refused_with_the_reason(text: str, reason: str) -> No
         proto(text)
 
 
+@pytest.mark.extended
 def test_protoc_does_not_run_again_for_the_same_schema(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
         protobuf_compiler, "_outputs", LruCache(protobuf_compiler._OUTPUTS_BYTES_MAX)
@@ -385,6 +387,7 @@ def crate(*parts: str) -> Schema:
     return proto(f"{PROTO3}message Crate {{ {' '.join(parts)} }}")
 
 
+@pytest.mark.extended
 def test_a_schema_is_the_same_as_the_texts_that_java_prints_for_it() -> None:
     stored = crate(SEAL, TAGS)
     assert stored.text.index("message Seal") < stored.text.index("map<")
@@ -392,6 +395,7 @@ def test_a_schema_is_the_same_as_the_texts_that_java_prints_for_it() -> None:
         assert printed.identity() == stored.identity()
 
 
+@pytest.mark.extended
 def test_java_prints_groups_after_the_other_fields() -> None:
     group = "optional group G = 2 {}"
     first, second = (proto(f"message A {{ {body} }}") for body in (group + ONE, ONE + group))

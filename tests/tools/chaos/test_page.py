@@ -47,6 +47,7 @@ def test_a_page_names_what_was_lost_and_why() -> None:
         assert wanted in texts
 
 
+@pytest.mark.extended
 def test_text_of_clients_stays_text() -> None:
     found = Page(html_page.document(largest(HOSTILE)))
     assert found.tags.isdisjoint({"script", "link", "img", "iframe", "a"})

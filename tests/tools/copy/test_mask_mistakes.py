@@ -207,6 +207,7 @@ def test_a_renamed_field_is_a_mistake_until_both_names_have_a_rule(
     assert doubts(read(f'{rules}"{old}" = "email"', registry)) == []
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "versions",
     [

@@ -23,6 +23,7 @@ def variables(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TWO_HOSTS", "postgresql://shop:secret@a,b/shop")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("name", "route", "trials"),
     [
@@ -58,6 +59,7 @@ def test_a_failure_that_has_held_up_no_result_proves_nothing(app: Scripted, coun
     assert app.command()[0] == code
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("title", "cause"),
     [

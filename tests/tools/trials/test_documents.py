@@ -141,6 +141,7 @@ class TestTheTextOfAProgramStaysText:
         assert MARKUP in error.value.why and is_plain(error.value.why)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "form",
     [

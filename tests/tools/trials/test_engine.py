@@ -81,6 +81,7 @@ def test_each_expectation_is_broken_by_its_own_findings(app: Scripted, kind: Kin
 # --- trials that were not provoked ----------------------------------------------------------
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", [name for name in NAMES if name not in OPTIONAL])
 def test_a_trial_that_was_not_provoked_never_passes(app: Scripted, name: str) -> None:
     app.acks, app.isolation_level = 1, "read_uncommitted"
@@ -91,6 +92,7 @@ def test_a_trial_that_was_not_provoked_never_passes(app: Scripted, name: str) ->
     assert printed.splitlines()[-1] == f"no verdict: {name} could not be provoked"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", OPTIONAL)
 def test_a_trial_of_an_ordinary_day_that_was_not_provoked_takes_no_verdict_away(
     app: Scripted, name: str

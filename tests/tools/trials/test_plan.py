@@ -94,6 +94,7 @@ def test_a_file_in_utf_16_that_is_cut_is_refused(tmp_path: Path) -> None:
     assert "UTF-16" in refusal(tmp_path, "\n".join(VALUES).encode("utf-16")[:-1])
 
 
+@pytest.mark.extended
 def test_the_number_of_records_has_bounds(tmp_path: Path) -> None:
     assert len(read(tmp_path, ["x"] * RECORDS_MAX).records) == RECORDS_MAX
     for count in (0, RECORDS_MIN - 1, RECORDS_MAX + 1):

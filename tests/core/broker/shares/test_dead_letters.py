@@ -319,6 +319,7 @@ def test_letters_need_no_acl_and_pass_a_quota_for_all_clients() -> None:
     assert (queue.stored(), queue.letters()) == ((1, []), [(0, 1, REJECTED)])
 
 
+@pytest.mark.extended
 def test_a_broker_imports_the_code_for_letters_only_when_it_has_one_to_write() -> None:
     program = """
 import sys

@@ -235,6 +235,7 @@ def test_a_group_is_not_reported_as_missing_before_its_deletion_is_committed() -
     assert groups.stage[1].answers()[-1].groups[0].error_message == "Group g not found."
 
 
+@pytest.mark.extended
 def test_a_broker_without_share_groups_imports_none_of_their_code() -> None:
     program = """
 import sys

@@ -273,6 +273,7 @@ def test_a_group_whose_last_offset_is_deleted_is_there_until_it_expires() -> Non
     group >> Delete() << Refused("", ErrorCode.GROUP_ID_NOT_FOUND)
 
 
+@pytest.mark.extended
 def test_very_many_offsets_are_deleted_by_more_than_one_batch() -> None:
     group = Story()
     count = 2 * TOMBSTONES + 1

@@ -84,6 +84,7 @@ def cells() -> list[tuple[str, str, str]]:
     ]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("event", "state", "cell"), cells())
 def test_an_event_makes_of_a_state_what_the_table_says(event: str, state: str, cell: str) -> None:
     known = stored(State[state], previous_producer_id=PRODUCER.id if "again" in event else -1)

@@ -1,5 +1,7 @@
 from __future__ import annotations
 
+import pytest
+
 from kcluster.tools.chaos.load.ledger import FAIL, OK, UNKNOWN, Meter, Stream
 
 MS = 1_000_000
@@ -15,6 +17,7 @@ def test_a_send_is_unknown_until_it_is_settled() -> None:
     assert list(stream.settled_ms) == [0, 12, 12, 0, 0]
 
 
+@pytest.mark.extended
 def test_a_sent_record_takes_13_bytes() -> None:
     stream = Stream()
     for _ in range(1_000_000):

@@ -43,6 +43,7 @@ def test_records_of_other_programs_differ_from_damaged_ones() -> None:
     assert WORKLOAD.token(b"c0ffee00 ") == FOREIGN
 
 
+@pytest.mark.extended
 def test_a_value_has_at_least_the_size_of_its_numbers() -> None:
     small = Workload("c0ffee00", "load", 100, 100, 1)
     assert small.size == VALUE_BYTES_MIN

@@ -116,6 +116,7 @@ def test_each_partition_has_one_owner_that_subscribes_to_it(
         assert moved(target, same) == 0
 
 
+@pytest.mark.extended
 @settings(max_examples=100, deadline=None)
 @given(
     st.lists(st.frozensets(st.sampled_from("abcdef"), min_size=1), min_size=1, max_size=4), counts

@@ -64,6 +64,7 @@ def test_one_process_gets_no_standby_tasks():
     assert target == {"a": of([0]), "b": of([1])}
 
 
+@pytest.mark.extended
 def test_the_largest_group_is_assigned():
     processes = {f"m{n}": f"p{n // 4}" for n in range(2_000)}
     target = assign(processes, {}, {"0": 10_000}, {"0"}, 2, {})
@@ -72,6 +73,7 @@ def test_the_largest_group_is_assigned():
     assert {len(each.standby) for each in target.values()} <= {9, 10, 11}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(20))
 def test_targets_of_a_changing_group_are_complete_even_and_sticky(seed):
     random, previous = Random(seed), {}
