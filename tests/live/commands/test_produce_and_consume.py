@@ -60,7 +60,6 @@ def test_records_go_round_through_json(cluster: LiveCluster, topic: str) -> None
     ]  # fmt: skip
 
 
-@pytest.mark.extended
 def test_grep_begins_at_the_start_and_says_how_far_it_has_looked(
     cluster: LiveCluster, topic: str
 ) -> None:
