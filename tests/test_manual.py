@@ -29,10 +29,12 @@ def written_by_hand(text: str) -> str:
 
 
 def words(pages: Iterable[Path]) -> dict[str, int]:
-    """Of each page, as `wc -w` counts them: with code and tables."""
+    """Count the words of each page's text and tables. Examples do not count, because they make a
+    page easier to read."""
+    texts = {page: written_by_hand(page.read_text("utf-8")) for page in pages}
     return {
-        str(page.relative_to(ROOT)): len(written_by_hand(page.read_text("utf-8")).split())
-        for page in pages
+        str(page.relative_to(ROOT)): len(re.sub("(?s)```.*?```", "", text).split())
+        for page, text in texts.items()
     }
 
 
