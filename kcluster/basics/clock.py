@@ -40,6 +40,16 @@ time_ns: Final[Callable[[], int]] = _time.time_ns
 sleep: Final[Callable[[float], None]] = _time.sleep
 
 
+def wait_until(is_done: Callable[[], object], timeout_s: float, pause_s: float = 0.005) -> bool:
+    """Call `is_done` until its result is true. Return False if it is not after the timeout."""
+    deadline = monotonic() + timeout_s
+    while not is_done():
+        if monotonic() >= deadline:
+            return False
+        sleep(pause_s)
+    return True
+
+
 def time_of_day(wall_ms: int, *, with_ms: bool = True) -> str:
     """Return a wall time as text in the local time zone: 12:00:00.123."""
     text = time.strftime("%H:%M:%S", time.localtime(wall_ms / 1000))

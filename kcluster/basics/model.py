@@ -135,6 +135,24 @@ def time_text(ms: int) -> str:
     return "".join(parts) or "0s"
 
 
+def duration_text(ms: float, *, decimals: int = 1) -> str:
+    """Format a measured duration: 12 ms, 3.4 s, 2 min 10 s, 3 h 5 min, 4 d 2 h. `decimals` is for
+    the seconds of less than a minute."""
+    if ms < 999.5:
+        return f"{ms:.0f} ms"
+    if round(ms / 1000, decimals) < 60:
+        return f"{ms / 1000:.{decimals}f} s"
+    minutes, seconds = divmod(round(ms / 1000), 60)
+    parts = [
+        (minutes // 1440, "d"),
+        (minutes // 60 % 24, "h"),
+        (minutes % 60, "min"),
+        (seconds, "s"),
+    ]
+    first = next(index for index, (count, _) in enumerate(parts) if count)
+    return " ".join(f"{count} {unit}" for count, unit in parts[first : first + 2] if count)
+
+
 def printable(text: str) -> str:
     """The text on one line, with control characters as escapes. Clients can give users, groups and
     other things any name, and a terminal would follow its escape sequences."""

@@ -64,31 +64,6 @@ SPECIAL_TIMESTAMPS: Final = {
 }
 """The values that ListOffsets takes in place of a timestamp, except those of all versions."""
 
-RELEASES: Final = {
-    "AlterPartitionReassignments": {1: "4.1"},
-    "AlterShareGroupOffsets": {0: "4.1"},
-    "ConsumerGroupDescribe": {0: "4.0"},
-    "ConsumerGroupHeartbeat": {0: "4.0", 1: "4.0"},
-    "DeleteShareGroupOffsets": {0: "4.1"},
-    "DescribeCluster": {1: "3.7", 2: "4.0"},
-    "DescribeShareGroupOffsets": {0: "4.1"},
-    "DescribeTopicPartitions": {0: "3.8"},
-    "DescribeTransactions": {0: "3.0"},
-    "FindCoordinator": {4: "3.0"},
-    "ListConfigResources": {1: "4.1"},
-    "ListGroups": {5: "3.8"},
-    "ListOffsets": {7: "3.0", 8: "3.5", 9: "3.9", 11: "4.2"},
-    "ListTransactions": {0: "3.0", 1: "3.8", 2: "4.1"},
-    "OffsetFetch": {8: "3.0"},
-    "ShareAcknowledge": {1: "4.1", 2: "4.2"},
-    "ShareFetch": {1: "4.1", 2: "4.2"},
-    "ShareGroupDescribe": {1: "4.1"},
-    "ShareGroupHeartbeat": {1: "4.1"},
-    "StreamsGroupDescribe": {0: "4.2"},
-}
-"""The first release of Apache Kafka that has a version of an API, for the versions that a request
-can need and that Kafka 2.8 lacks."""
-
 
 def unmet_need(request: Message, version: int, wanted: int) -> Need | None:
     """What a request would lose if it were sent in `version` in place of the higher version

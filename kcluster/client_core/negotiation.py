@@ -20,11 +20,12 @@ from typing import Final
 
 from kcluster import __version__
 from kcluster.client_core.exchange import Outgoing, broker_of_connection
-from kcluster.client_core.needed_versions import RELEASES, unmet_need
+from kcluster.client_core.needed_versions import unmet_need
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.apis import METADATA, api_of
 from kcluster.wire.codec.message import decode
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from kcluster.wire.offered_apis import first_release
 
 API_VERSIONS_VERSION: Final = 3
 
@@ -111,7 +112,7 @@ class Negotiation:
                 request.version = version
                 return True
             lowest, why = need.version, f"{why}, which cannot ask for {need.what}"
-        if high < lowest and (release := RELEASES.get(api.name, {}).get(lowest)):
+        if high < lowest and (release := first_release(api.name, lowest)):
             why += f"; that needs Kafka {release} or later"
         broker = broker_of_connection(request.broker_id)
         # Brokers at bootstrap addresses have negative ids.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcluster.basics.model import consecutive, counted, time_text
+from kcluster.basics.model import consecutive, counted, duration_text
 from kcluster.core import traces as t
 
 MAYBE_MORE = "there may be more: when many records come back, brokers report only some of them"
@@ -49,13 +49,6 @@ RANGES_SHOWN = 8
 """How many ranges of partitions a text names. The other partitions are counted."""
 
 
-def span_text(ms: int) -> str:
-    """12 ms, 6.0 s, 5m3s."""
-    if ms < 1000:
-        return f"{ms} ms"
-    return f"{ms / 1000:.1f} s" if ms < 120_000 else time_text(ms // 1000 * 1000)
-
-
 def range_text(first: int, last: int) -> str:
     """7, or 7..12; both ends are inclusive."""
     return f"{first}..{last}" if first < last else str(first)
@@ -88,7 +81,7 @@ def letters_text(trace: t.DeadLettersWritten) -> str:
 
 
 def member_text(trace: t.MemberChanged) -> str:
-    what = MEMBER_CHANGES.get(trace.change, "changed").format(span_text(trace.waited_ms))
+    what = MEMBER_CHANGES.get(trace.change, "changed").format(duration_text(trace.waited_ms))
     if trace.change == t.MemberChange.SUBSCRIBED:
         what += f" to {trace.detail or 'no topics'}"
     elif trace.detail and trace.change != t.MemberChange.POLLED_TOO_LATE:
@@ -110,7 +103,7 @@ def move_text(trace: t.PartitionsMoved) -> str:
         return f"{what} went to {trace.to_member}"
     if not trace.to_member:
         return f"{what} went from {trace.from_member} to no member"
-    unread = span_text(trace.unread_ms)
+    unread = duration_text(trace.unread_ms)
     return f"{what} went from {trace.from_member} to {trace.to_member}, unread for {unread}"
 
 
@@ -120,7 +113,10 @@ def pause_text(trace: t.GroupSettled) -> str:
         return "no member has a partition" if trace.members else "nobody reads from then on"
     if not trace.paused:
         return "no member had to stop reading"
-    shortest, longest = span_text(trace.shortest_pause_ms), span_text(trace.longest_pause_ms)
+    shortest, longest = (
+        duration_text(trace.shortest_pause_ms),
+        duration_text(trace.longest_pause_ms),
+    )
     time = longest if shortest == longest else f"{shortest} to {longest}"
     which = f"{trace.paused:,} of {counted(trace.partitions, 'partition')}"
     if trace.paused == trace.partitions:

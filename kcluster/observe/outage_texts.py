@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from kcluster.basics.model import COORDINATOR, counted, with_and
+from kcluster.basics.model import COORDINATOR, counted, duration_text, with_and
 from kcluster.observe.event_traces import Died, FaultSet, Signalled, trace_of
 from kcluster.observe.outages import FirstWrite, Outage, Spans
 
@@ -140,8 +140,5 @@ def _spans(spans: Spans, state: str) -> Iterator[str]:
 
 
 def took(ns: int) -> str:
-    """A duration as text: 7 ms, 2.1 s, 3 min."""
-    ms = ns / 1e6
-    if ms < 999.5:
-        return f"{ms:.0f} ms"
-    return f"{ms / 1000:.1f} s" if ms < 59_950 else f"{ms / 60_000:.0f} min"
+    """Format a duration that is given in nanoseconds."""
+    return duration_text(ns / 1e6)

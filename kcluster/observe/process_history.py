@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from kcluster.basics.model import COORDINATOR
+from kcluster.basics.model import COORDINATOR, duration_text
 from kcluster.core.traces import BrokerFenced, BrokerRegistered, BrokerUnfenced, Cause, Trace
 from kcluster.observe.event_traces import (
     Action,
@@ -208,6 +208,4 @@ def duration(ms: float) -> str:
     """Tenths of a ms below 10 ms, and whole ms up to a minute, so that times can be compared."""
     if ms < 10:
         return f"{ms:.1f} ms"
-    if ms < 60_000:
-        return f"{ms:,.0f} ms"
-    return f"{ms / 60_000:.0f} min" if ms < 3_600_000 else f"{ms / 3_600_000:.1f} h"
+    return f"{ms:,.0f} ms" if ms < 60_000 else duration_text(ms)

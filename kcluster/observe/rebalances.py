@@ -14,14 +14,20 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from kcluster.basics.model import NO_LEADER, OFFSETS_TOPIC, TopicPartition, counted, printable
+from kcluster.basics.model import (
+    NO_LEADER,
+    OFFSETS_TOPIC,
+    TopicPartition,
+    counted,
+    duration_text,
+    printable,
+)
 from kcluster.core import traces as t
 from kcluster.core.rebalance_texts import (
     member_text,
     move_text,
     pause_text,
     share_change_text,
-    span_text,
 )
 from kcluster.observe.causes import Change, explain
 from kcluster.observe.event_traces import trace_of
@@ -247,7 +253,7 @@ class _Reader:
         if count := trace.unlisted_partitions:
             entry.summary.append(f"and {counted(count, 'more partition')} moved")
         if before is not None and before.members == 0 and before.ended_ms and trace.partitions:
-            empty = span_text(max(0, entry.at_ms - before.ended_ms))
+            empty = duration_text(max(0, entry.at_ms - before.ended_ms))
             entry.summary.append(f"nobody had read for {empty}: the group had no members")
         if trace.paused or trace.undisturbed or not trace.partitions:
             lost = ", counted from the change of the group coordinator"
@@ -296,5 +302,5 @@ def _head(entry: Entry) -> str:
     if entry.members is not None:
         parts.append(counted(entry.members, "member") if entry.members else "no members")
     if entry.ended_ms is not None:
-        parts.append(f"took {span_text(max(0, entry.ended_ms - entry.at_ms))}")
+        parts.append(f"took {duration_text(max(0, entry.ended_ms - entry.at_ms))}")
     return ", ".join(parts)

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from kcluster.basics.model import TopicPartition, member_name
-from kcluster.core.rebalance_texts import offsets_text, span_text
+from kcluster.basics.model import TopicPartition, duration_text, member_name
+from kcluster.core.rebalance_texts import offsets_text
 from kcluster.supervisor_client.control import BusClient, ControlClient, running_brokers
 from kcluster.wire.bus.monitoring import DescribeShares, SharePartitionState, ShareRange, Shares
 
@@ -74,7 +74,7 @@ def repeated_text(states: Iterable[SharePartitionState]) -> str:
     what = f"{state.topic}-{state.partition} {offsets_text(worst.first_offset, worst.last_offset)}"
     count_text = f"{worst.delivery_count} of {state.delivery_limit}"
     if worst.state == ACQUIRED:
-        lock = f"whose lock ends in {span_text(worst.lock_left_ms)}"
+        lock = f"whose lock ends in {duration_text(worst.lock_left_ms)}"
         return f"{what}: delivery {count_text} is with {holder(worst)}, {lock}"
     awaited = letter_text(state) if worst.state == ARCHIVING else "the next one"
     return f"{what}: not accepted in delivery {count_text}, and waiting for {awaited}"

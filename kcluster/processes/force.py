@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 
+from kcluster.basics import clock
 from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
 from kcluster.processes.datadir.directories import remove_left_over
@@ -13,7 +13,6 @@ from kcluster.supervisor_client.find import holder, read_cluster
 from kcluster.world import process_table
 
 ENDS_S = 10.0
-POLL_S = 0.005
 
 
 def kill_cluster(name: str, directory: Path) -> bool:
@@ -29,9 +28,8 @@ def kill_cluster(name: str, directory: Path) -> bool:
     has_killed = _kill_holder(directory)
     for id in (COORDINATOR, *(broker.id for broker in cluster.brokers)):
         has_killed |= _kill_holder(directory / process_name(id))
-    deadline = time.monotonic() + ENDS_S
-    while has_killed and holder(directory) is not None and time.monotonic() < deadline:
-        time.sleep(POLL_S)  # the lock ends a moment after /proc no longer shows the open file
+    if has_killed:  # The lock ends a moment after /proc no longer shows the open file.
+        clock.wait_until(lambda: holder(directory) is None, ENDS_S)
     if has_killed and not remove_left_over(name):
         Workdir.claim(name, directory).release()
     return has_killed
@@ -46,13 +44,10 @@ def _kill_holder(directory: Path) -> bool:
     pid, lock = holder(directory), directory / "lock"
     if not pid or not process_table.kill_if_open(pid, lock):
         return False
-    deadline = time.monotonic() + ENDS_S
-    while process_table.has_open(pid, lock):
-        if time.monotonic() > deadline:
-            raise UsageError(
-                f"process {pid} has not ended, although it was killed",
-                "it waits for a disk or file system, and can only end when that responds",
-                f"ps -o pid,state,wchan,comm -p {pid}",
-            )
-        time.sleep(POLL_S)
+    if not clock.wait_until(lambda: not process_table.has_open(pid, lock), ENDS_S):
+        raise UsageError(
+            f"process {pid} has not ended, although it was killed",
+            "it waits for a disk or file system, and can only end when that responds",
+            f"ps -o pid,state,wchan,comm -p {pid}",
+        )
     return True

@@ -22,12 +22,11 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from kcluster.basics import interpreter
+from kcluster.basics import clock, interpreter
 from kcluster.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -116,9 +115,7 @@ class Programs:
         if (status := process.poll()) is not None:
             return shell_status(status)
         self.signal(process, signal.SIGTERM)
-        deadline = time.monotonic() + END_S
-        while self.is_running(process) and time.monotonic() < deadline:
-            time.sleep(POLL_S)
+        clock.wait_until(lambda: not self.is_running(process), END_S, POLL_S)
         self.kill(process)
         return None
 

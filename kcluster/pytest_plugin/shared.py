@@ -53,12 +53,9 @@ class SharedCluster:
     def warn_of_clients(self, test: pytest.Item, warning: type[Warning]) -> None:
         """Call this at the end of a test. It warns of clients that the test has left connected,
         because they can create topics and join groups while the next test runs."""
-        deadline = clock.monotonic() + CLOSING_S
         try:
-            while (
-                current := self._open()
-            ).keys() - self._left_open and clock.monotonic() < deadline:
-                clock.sleep(POLL_S)
+            clock.wait_until(lambda: not self._open().keys() - self._left_open, CLOSING_S, POLL_S)
+            current = self._open()
         except KclusterError:
             return  # the test has closed the cluster, or broken it
         new = {client_text(current[key]) for key in current.keys() - self._left_open}

@@ -67,9 +67,4 @@ def ended_by(is_ended: Callable[[], bool]) -> Iterator[None]:
 
 def wait(seconds: float) -> bool:
     """Pause before a retry. Returns False, and early, if `ended_by` ends the retries."""
-    is_ended, deadline = _is_ended.get(), clock.monotonic() + seconds
-    while not is_ended():
-        if (left_s := deadline - clock.monotonic()) <= 0:
-            return True
-        clock.sleep(min(left_s, _STEP_S))
-    return False
+    return not clock.wait_until(_is_ended.get(), seconds, min(seconds, _STEP_S))

@@ -17,6 +17,11 @@ from kcluster.wire.apis import APIS, Api
 from kcluster.wire.codec.types import HIGHEST, VersionRange
 
 _ADDED: Final[dict[Release, dict[str, int]]] = {
+    (3, 0): {
+        "DescribeTransactions": 0, "FindCoordinator": 4, "ListOffsets": 7, "ListTransactions": 0,
+        "OffsetFetch": 8,
+    },
+    (3, 5): {"ListOffsets": 8},
     (3, 7): {
         "Produce": 10, "Fetch": 16, "OffsetCommit": 9, "OffsetFetch": 9, "DescribeCluster": 1,
         "ConsumerGroupHeartbeat": 0, "ListConfigResources": 0,
@@ -51,7 +56,16 @@ _ADDED: Final[dict[Release, dict[str, int]]] = {
         "StreamsGroupDescribe": 1, "StreamsGroupTopologyDescriptionUpdate": 0,
     },
 }  # fmt: skip
-"""The version of each API that a release has added."""
+"""The version of each API that a release has added. Before 3.7, it has only the versions that a
+request of our client can need."""
+
+
+def first_release(api: str, version: int) -> str:
+    """Return the first release of Kafka that serves this version, or "" if it is not known."""
+    if api.startswith("ConsumerGroup") and version == 0:
+        return "4.0"  # Kafka 3 offers these APIs, but its default settings refuse them (KIP-848).
+    releases = (release for release, added in _ADDED.items() if added.get(api) == version)
+    return next((f"{major}.{minor}" for major, minor in releases), "")
 
 
 @functools.cache

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.basics.model import TopicPartition
-from kcluster.tui.groups.course import CELL_MS, Course, duration
+from kcluster.basics.model import TopicPartition, duration_text
+from kcluster.tui.groups.course import CELL_MS, Course
 
 TP = TopicPartition("orders", 0)
 
@@ -30,7 +30,7 @@ def test_rates_and_forecasts_do_not_depend_on_how_often_members_commit(every_s: 
     assert behind.written_per_s == 100
     assert behind.lag is not None
     # The rest of the lag is read at 200 records a second more than are written.
-    assert behind.outlook().text == f"in {duration(behind.lag / 200)}"
+    assert behind.outlook().text == f"in {duration_text(5 * behind.lag, decimals=0)}"
 
 
 @pytest.mark.parametrize(
@@ -136,11 +136,11 @@ def test_a_long_watch_keeps_a_bounded_number_of_samples() -> None:
 
 @pytest.mark.parametrize(
     ("seconds", "text"),
-    [(0.2, "1 s"), (59.6, "1 m"), (130, "2 m 10 s"), (3600 * 3 + 300, "3 h 5 m"),
+    [(1.2, "1 s"), (59.6, "1 min"), (130, "2 min 10 s"), (3600 * 3 + 300, "3 h 5 min"),
      (86_400 * 4, "4 d")],
 )  # fmt: skip
 def test_durations_have_two_units_at_most(seconds: float, text: str) -> None:
-    assert duration(seconds) == text
+    assert duration_text(1000 * seconds, decimals=0) == text
 
 
 def test_samples_without_a_change_share_their_offsets() -> None:

@@ -202,7 +202,7 @@ def ls(
         }
     rows = sorted(found)
     if output_format is Format.JSON:
-        output.json({"schema": 1, "acls": [_fields(acl) for acl in rows]})
+        output.json_result(acls=[_fields(acl) for acl in rows])
     elif rows:
         columns = ["RESOURCE", "NAME", "PATTERN", "PRINCIPAL", "HOST", "PERMISSION", "OPERATION"]
         output.table(columns, [list(_fields(acl).values()) for acl in rows])
@@ -298,13 +298,10 @@ def why(
         authorizer = _authorizer(admin)
     verdict = authorizer.decide(acls, client, wanted, kind, name)
     if output_format is Format.JSON:
-        output.json(
-            {
-                "schema": 1,
-                "allowed": verdict.is_allowed,
-                "acl": None if verdict.acl is None else _fields(verdict.acl),
-                "reason": _reason(verdict, client),
-            }
+        output.json_result(
+            allowed=verdict.is_allowed,
+            acl=None if verdict.acl is None else _fields(verdict.acl),
+            reason=_reason(verdict, client),
         )
         return
     may = "may" if verdict.is_allowed else "may not"

@@ -14,7 +14,6 @@ from kcluster.client.security.local_user import local_security
 from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.errors import InvalidInput
 from kcluster.tools.bench.compare import (
-    SCHEMA,
     Outcome,
     Plan,
     Target,
@@ -147,7 +146,7 @@ def compare(
     targets = _target(first), _target(second)
     results = list(compare_clusters(targets, chosen, rounds, warm_up, output.note))
     if output_format is Format.JSON:
-        output.json({"schema": SCHEMA, "results": [_as_json(targets, each) for each in results]})
+        output.json_result(results=[_as_json(targets, each) for each in results])
         return
     columns = ["WORKLOAD", "FIGURE", "UNIT", first, "SPREAD", second, "SPREAD", "RATIO"]
     output.table(columns, [_result_row(each) for each in results], numbers=columns[3:])

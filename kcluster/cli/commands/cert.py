@@ -118,7 +118,7 @@ def show(
         kind, hosts, expires_ms = "own", None, None
         if now is not None:
             kind, hosts, expires_ms = now.kind, now.hosts, now.expires_s * 1000
-        output.json({"schema": 1, "ca": ca, "kind": kind, "hosts": hosts, "expires_ms": expires_ms})
+        output.json_result(ca=ca, kind=kind, hosts=hosts, expires_ms=expires_ms)
         return
     output.data(f"brokers   show {certificates.KINDS[now.kind] if now else 'one of your own'}")
     if now is not None:

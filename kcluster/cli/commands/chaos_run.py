@@ -154,7 +154,7 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
 
     found = shipped()
     if output_format is Format.JSON:
-        output.json({"schema": 1, "scenarios": found})
+        output.json_result(scenarios=found)
     else:
         output.table(["NAME", "WHAT HAPPENS"], [[name, each.about] for name, each in found.items()])
 

@@ -70,7 +70,7 @@ def cleanup(
             }
             for each in done.partitions
         ]
-        output.json({"schema": 1, "partitions": rows, "unfinished": done.unfinished})
+        output.json_result(partitions=rows, unfinished=done.unfinished)
     elif done.partitions:
         output.table(
             ["PARTITION", "RESULT"],

@@ -32,7 +32,7 @@ def clients(
         found = connected_clients(control, servers)
     if output_format is Format.JSON:
         every = [{"broker": id, **msgspec.structs.asdict(it)} for id in found for it in found[id]]
-        output.json({"schema": 1, "connections": every})
+        output.json_result(connections=every)
     elif rows := sorted(client_rows(found)):
         output.table(HEAD, [[cell or None for cell in row] for row in rows])
     else:

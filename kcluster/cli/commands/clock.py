@@ -63,7 +63,7 @@ def advance(
     happened = _happened(done.events)
     if output_format is Format.JSON:
         rows = [{"what": what, "name": name, "result": text} for what, name, text in happened]
-        output.json({"schema": 1, "now_ms": now_ms, "ahead_ms": done.ahead_ms, "happened": rows})
+        output.json_result(now_ms=now_ms, ahead_ms=done.ahead_ms, happened=rows)
     elif happened:
         output.table(["WHAT", "NAME", "RESULT"], happened)
     if done.unfinished:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import typer
 
+from kcluster.basics import clock
 from kcluster.basics.model import SUPERVISOR
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
@@ -107,14 +108,11 @@ def _await_release(directory: Path, pid: int | None) -> None:
 
     The supervisor does so after it has responded to the request to stop.
     """
-    import time
 
     log = directory / "logs" / f"{process_name(SUPERVISOR)}.log"
-    deadline = time.monotonic() + 5
-    while time.monotonic() < deadline and (
-        holder(directory) is not None or (pid and process_table.has_open(pid, log))
-    ):
-        time.sleep(0.005)
+    clock.wait_until(
+        lambda: holder(directory) is None and not (pid and process_table.has_open(pid, log)), 5
+    )
 
 
 @app.command()
@@ -238,7 +236,7 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
             {"name": name, "bootstrap": each.bootstrap, "read_only": each.is_read_only}
             for name, each in saved.items()
         ]
-        output.json({"schema": 1, "clusters": rows, "saved": others})
+        output.json_result(clusters=rows, saved=others)
     elif rows or saved:
         cells = [list(row.values()) for row in rows]
         for name, each in saved.items():

@@ -77,7 +77,7 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
     found = sorted(map(_without_password, _values()))
     if output_format is Format.JSON:
         rows = [{"key": v.key, "value": v.value, "from": v.source} for v in found]
-        output.json({"schema": 1, "values": rows})
+        output.json_result(values=rows)
     elif found:
         rows_shown = [[v.key, _plain(v.value), v.source] for v in found]
         output.table(["KEY", "VALUE", "FROM"], rows_shown, is_whole=True)
@@ -127,7 +127,7 @@ def path(output_format: OutputFormat = Format.TABLE) -> None:
         state = "read" if file.is_file() else "not there"
         rows.append({"of": owner, "file": str(file.absolute()), "state": state})
     if output_format is Format.JSON:
-        output.json({"schema": 1, "files": rows})
+        output.json_result(files=rows)
     else:
         table = [list(row.values()) for row in rows]
         output.table(["OF", "FILE", "STATE"], table, is_whole=True)

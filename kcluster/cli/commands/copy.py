@@ -136,8 +136,7 @@ def copy(
         report = copy_topics(one, other, request, dry_run=dry_run, watcher=meter)
     plan, result = report.plan, report.result
     if is_json:
-        sides = {"source": one.name, "target": other.name}
-        output.json({"schema": 1, **sides, "plan": plan, "result": result})
+        output.json_result(source=one.name, target=other.name, plan=plan, result=result)
     if plan.refusals:
         raise copy_report.refusal(plan)
     if result is None:

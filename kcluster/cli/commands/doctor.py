@@ -43,7 +43,7 @@ def doctor(
                 output.finding(finding.verdict, finding.check, finding.text, finding.hint)
     wrong = sum(finding.verdict == WRONG for finding in findings)
     if output_format is Format.JSON:
-        output.json({"schema": 1, "cluster": cluster, "checks": findings})
+        output.json_result(cluster=cluster, checks=findings)
     else:
         warned = sum(finding.verdict == WARNING for finding in findings)
         fine = sum(finding.verdict == OK for finding in findings)

@@ -76,7 +76,7 @@ def dump_segment(
                 f"cannot read {path}", error.strerror or str(error), LISTING
             ) from error
     if output_format is Format.JSON:
-        output.json({"schema": 1, "files": shown})
+        output.json_result(files=shown)
     return EXIT_CHECK_FAILED if is_damaged else 0
 
 

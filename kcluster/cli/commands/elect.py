@@ -57,7 +57,7 @@ def elect_leaders(
         for each in elections
     ]
     if output_format is Format.JSON:
-        output.json({"schema": 1, "type": "unclean" if unclean else "preferred", "results": rows})
+        output.json_result(type="unclean" if unclean else "preferred", results=rows)
     elif rows:
         columns = ["TOPIC", "PARTITION", "RESULT", "WHY"]
         output.table(columns, [[*row.values()] for row in rows], numbers=["PARTITION"])

@@ -105,7 +105,7 @@ def env(
     if "KCLUSTER_HOME" in os.environ:
         variables["KCLUSTER_HOME"] = str(data_home().absolute())
     if output_format is Format.JSON:
-        output.json({"schema": 1, "env": variables})
+        output.json_result(env=variables)
         return
     if shell is None:
         is_fish = Path(os.environ.get("SHELL", "")).name == "fish"

@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from kcluster.basics.model import counted
+from kcluster.basics.model import counted, duration_text
 from kcluster.cli.commands.brokers import All, Ids, check_ids
 from kcluster.cli.framework import output
 from kcluster.cli.framework.numbers import percentage, size
@@ -61,7 +61,7 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
     with connect(cluster) as control:
         active = control.describe().faults
     if output_format is Format.JSON:
-        output.json({"schema": 1, "faults": active})
+        output.json_result(faults=active)
     elif active:
         now_ms = time.time_ns() // 1_000_000
         rows = [
@@ -69,8 +69,8 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
                 fault.number,
                 f"{fault.kind} {fault.target}",
                 fault.effect,
-                output.duration(max(0, now_ms - fault.since_ms)),
-                None if fault.ends_ms is None else output.duration(max(0, fault.ends_ms - now_ms)),
+                duration_text(max(0, now_ms - fault.since_ms)),
+                None if fault.ends_ms is None else duration_text(max(0, fault.ends_ms - now_ms)),
                 fault.struck,
             ]
             for fault in active
@@ -103,7 +103,7 @@ def wait(
         BegunFault(shown, control.command).wait(times, timeout_s)
         [shown] = control.command(DescribeFault(number)).faults
     if output_format is Format.JSON:
-        output.json({"schema": 1, "faults": [shown]})
+        output.json_result(faults=[shown])
     else:
         ids = ", ".join(map(repr, shown.client_ids))
         output.tick(f"fault {number} has struck {counted(shown.struck or 0, 'request')}, of {ids}")
@@ -302,8 +302,8 @@ def _share(share: str | None) -> float:
 
 def _show(begun: BegunFault, for_time: str | None, output_format: Format) -> None:
     if output_format is Format.JSON:
-        output.json({"schema": 1, "faults": [begun._shown]})
+        output.json_result(faults=[begun._shown])
     else:
-        until = "" if for_time is None else f", for {output.duration(milliseconds(for_time))}"
+        until = "" if for_time is None else f", for {duration_text(milliseconds(for_time))}"
         output.tick(f"fault {begun.number}: {begun.text}{until}")
         output.note(f"to end it: kcluster heal {begun.number}")

@@ -45,9 +45,6 @@ app = typer.Typer(
 )
 
 
-SCHEMA = 1
-"""Version of the JSON output. It rises when a field changes its meaning."""
-
 Names = Annotated[list[str], argument("GROUP...", "Names of groups.")]
 Name = Annotated[str, argument("GROUP", "Name of the group.")]
 
@@ -97,7 +94,7 @@ def ls(
         for group in found
     ]
     if output_format is Format.JSON:
-        output.json({"schema": SCHEMA, "groups": rows})
+        output.json_result(groups=rows)
         return
     if not rows:
         output.note("no groups; start one with kcluster consume TOPIC -g GROUP")
@@ -151,7 +148,7 @@ def describe(
                 if states is not None:
                     letters = share_group.dead_letters(cluster, fields["group"], states)
                     fields["dead_letters"] = letters
-        output.json({"schema": SCHEMA, "groups": groups})
+        output.json_result(groups=groups)
         return
     columns = ["TOPIC", "PARTITION", "COMMITTED", "LOG END", "LAG", "MEMBER", "HOST", "CLIENT"]
     for place, group in enumerate(found):
@@ -234,7 +231,7 @@ def members(
             | {"partitions": as_objects(each.partitions), "target": as_objects(each.target)}
             for each in group.members
         ]
-        output.json({"schema": SCHEMA, "group": name, "state": group.state, "members": members})
+        output.json_result(group=name, state=group.state, members=members)
         return
     if not group.members:
         output.note(f"group {name} has no members; its state is {group.state}")
@@ -295,7 +292,7 @@ def evict(
                 raise NotFound(error.message or "", error.code.name, hint) from None
             raise
     if output_format is Format.JSON:
-        output.json({"schema": SCHEMA, "group": name, "evicted": evicted})
+        output.json_result(group=name, evicted=evicted)
     else:
         output.tick(f"group {name}: {counted(len(evicted), 'member')} evicted")
 
@@ -394,7 +391,7 @@ def reset(
             admin.commit(name, plan, share=share)
     rows = [{**tp._asdict(), "before": committed.get(tp), "after": plan.get(tp)} for tp in wanted]
     if output_format is Format.JSON:
-        output.json({"schema": SCHEMA, "group": name, "dry_run": dry_run, "partitions": rows})
+        output.json_result(group=name, dry_run=dry_run, partitions=rows)
         return
     columns = ["TOPIC", "PARTITION", "BEFORE", "AFTER"]
     output.table(columns, [list(row.values()) for row in rows], numbers=columns[1:])
@@ -465,4 +462,4 @@ def delete(
                 raise _no_group(name, where(cluster, bootstrap))
             output.note(f"there is no group {name}")
     if output_format is Format.JSON:
-        output.json({"schema": SCHEMA, "deleted": deleted})
+        output.json_result(deleted=deleted)

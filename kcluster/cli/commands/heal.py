@@ -47,7 +47,7 @@ def heal(
         done = control.command(command)
         down = [info.id for info in control.states() if info.state in ("killed", "stopped")]
     if output_format is Format.JSON:
-        output.json({"schema": 1, "healed": done.faults})
+        output.json_result(healed=done.faults)
         return
     for fault in done.faults:
         output.tick(f"fault {fault.number} has ended: {fault.text}")

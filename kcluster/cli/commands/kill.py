@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 import typer
 from msgspec.structs import asdict
 
-from kcluster.basics.model import COORDINATOR, counted, output_id, time_text
+from kcluster.basics.model import COORDINATOR, counted, duration_text, output_id, time_text
 from kcluster.cli.commands.brokers import Coordinator, Ids, check_ids, selected
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
@@ -173,7 +173,7 @@ def kill_broker(
         else:
             result = kill()
     if is_json and result.ahead is not None:
-        output.json({"schema": 1, **asdict(result.ahead)})
+        output.json_result(**asdict(result.ahead))
     elif is_json and (result.timelines or check):
         output.json(_as_json(plan, result, report, recorded.first_id))
     elif has_summary and (result.timelines or check):
@@ -308,7 +308,7 @@ def _description(step: Step) -> str:
         case "died" if step.is_silent:
             return "died silently"
         case "detected" if step.no_heartbeat_ms is not None:
-            waited = output.duration(step.no_heartbeat_ms)
+            waited = duration_text(step.no_heartbeat_ms)
             return f"detected: fenced after {waited} without a heartbeat"
         case "detected":
             return "detected: fenced"

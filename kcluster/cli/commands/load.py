@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
+from kcluster.basics.model import duration_text
 from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -210,7 +211,7 @@ class _ProgressPrinter:
         """The rate in the line is that of `records` since `since_s`."""
 
         def ms(value: float | None) -> str:
-            return "-" if value is None else output.duration(value)
+            return "-" if value is None else duration_text(value)
 
         parts = [
             f"{figures.seconds:.0f} s",

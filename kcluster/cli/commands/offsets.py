@@ -75,7 +75,7 @@ def offsets(
         for tp in partitions
     ]
     if output_format is Format.JSON:
-        output.json({"schema": 1, "topic": topic, "partitions": rows})
+        output.json_result(topic=topic, partitions=rows)
         return
     numbers = ["PARTITION", "LEADER", "EARLIEST", "LATEST", "NEWEST"]
     columns = [*numbers, "TIME OF NEWEST", *(["AT"] if at else [])]
@@ -165,7 +165,7 @@ def trim(
         for tp, each in results
     ]
     if output_format is Format.JSON:
-        output.json({"schema": 1, "topic": topic, "partitions": rows})
+        output.json_result(topic=topic, partitions=rows)
     else:
         columns = ["PARTITION", "BEFORE", "LOG START", "ERROR"]
         output.table(columns, [[*row.values()] for row in rows], numbers=columns[:3])

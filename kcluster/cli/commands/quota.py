@@ -72,7 +72,7 @@ def ls(
     with local_admin(cluster, "the quotas could not be read", "") as admin:
         rows = sorted(admin.describe_client_quotas(entity), key=_sort_key)
     if output_format is Format.JSON:
-        output.json({"schema": 1, "quotas": rows})
+        output.json_result(quotas=rows)
     elif rows:
         shown = [
             [_shown(row.entity, kind) for kind in (USER, CLIENT_ID)]

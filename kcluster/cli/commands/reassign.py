@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from kcluster.basics.model import TopicPartition, counted
+from kcluster.basics.model import TopicPartition, counted, duration_text
 from kcluster.cli.framework import output
 from kcluster.cli.framework.numbers import size
 from kcluster.cli.framework.options import (
@@ -146,7 +146,7 @@ def reassigner_of(cluster: str, output_format: Format) -> Iterator[Reassigner]:
                 bar.draw(step)
             case Completed(elapsed_s):
                 bar.close()
-                took = output.duration(elapsed_s * 1000)
+                took = duration_text(elapsed_s * 1000)
                 output.tick(f"all reassignments are complete after {took}")
             case Cancelled():
                 _print_cancelled(step, output_format)
@@ -184,8 +184,8 @@ def _print_plan(plan: Planned, output_format: Format) -> None:
              "before": m.before, "bytes": m.copy_bytes}
             for m in moves
         ]  # fmt: skip
-        file = {"version": 1, "partitions": partitions}  # what -f reads
-        output.json({"schema": 1, **file, "throttle": rate, "dry_run": plan.is_dry_run})
+        # The option -f reads the first two fields.
+        output.json_result(version=1, partitions=partitions, throttle=rate, dry_run=plan.is_dry_run)
         return
     if not moves:
         output.note("no replica has to be moved")
@@ -205,7 +205,7 @@ def _print_plan(plan: Planned, output_format: Format) -> None:
 def _print_cancelled(step: Cancelled, output_format: Format) -> None:
     if output_format is Format.JSON:
         names = [str(tp) for tp in step.partitions]
-        output.json({"schema": 1, "cancelled": names, "refused": step.refused})
+        output.json_result(cancelled=names, refused=step.refused)
     elif step.partitions:
         output.tick(f"{len(step.partitions) - len(step.refused)} reassignments are cancelled")
     else:
@@ -215,7 +215,7 @@ def _print_cancelled(step: Cancelled, output_format: Format) -> None:
 def _print_status(reassigner: Reassigner, output_format: Format) -> None:
     ongoing, is_throttled = reassigner.progress(), bool(reassigner.throttles())
     if output_format is Format.JSON:
-        output.json({"schema": 1, "throttled": is_throttled, "partitions": ongoing})
+        output.json_result(throttled=is_throttled, partitions=ongoing)
         return
     if not ongoing:
         output.note("no partition is being reassigned")

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import typer
 
+from kcluster.basics.model import duration_text
 from kcluster.cli.framework import defaults, output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -65,18 +66,15 @@ def reset(
         output.warning(warning)
     topics, ahead_ms = sorted(image.topics), image.clock.ahead_ms
     if output_format is Format.JSON:
-        output.json(
-            {
-                "schema": 1,
-                "cluster": cluster,
-                "topics": topics,
-                "ahead_ms": ahead_ms,
-                "files": [*map(str, files)],
-                "warning": warning,
-            }
+        output.json_result(
+            cluster=cluster,
+            topics=topics,
+            ahead_ms=ahead_ms,
+            files=[*map(str, files)],
+            warning=warning,
         )
     else:
-        stays = f"; its clock stays {output.duration(ahead_ms)} ahead" if ahead_ms else ""
+        stays = f"; its clock stays {duration_text(ahead_ms)} ahead" if ahead_ms else ""
         output.tick(f"cluster {cluster} is reset{stays}")
 
 

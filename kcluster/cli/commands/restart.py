@@ -8,6 +8,7 @@ from functools import partial
 
 import typer
 
+from kcluster.basics.model import duration_text
 from kcluster.cli.commands.brokers import brokers
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
@@ -61,15 +62,15 @@ def restart(
                 control.command(c.Restart(chosen, timeout_ms))
         total_ms = round((time.monotonic() - begun) * 1000, 1)
     if output_format is Format.JSON:
-        output.json({"schema": 1, "rolling": rolling, "ms": total_ms, "brokers": steps})
+        output.json_result(rolling=rolling, ms=total_ms, brokers=steps)
     else:
-        output.tick(f"{len(steps)} broker(s) restarted in {output.duration(total_ms)}")
+        output.tick(f"{len(steps)} broker(s) restarted in {duration_text(total_ms)}")
 
 
 def _print_step(line: RecoveryLine, broker: RestartedBroker) -> None:
     line.end(broker.id)
     output.note(
-        f"broker {broker.id}: stopped in {output.duration(broker.stop_ms)},"
-        f" started in {output.duration(broker.start_ms)},"
-        f" in sync after another {output.duration(broker.in_sync_ms)}"
+        f"broker {broker.id}: stopped in {duration_text(broker.stop_ms)},"
+        f" started in {duration_text(broker.start_ms)},"
+        f" in sync after another {duration_text(broker.in_sync_ms)}"
     )

@@ -71,7 +71,7 @@ def ls(
     with connection_options.required_registry(cluster, bootstrap, registry) as client:
         entries = client.latest()
     if output_format is Format.JSON:
-        output.json({"schema": 1, "subjects": [_fields(each) for each in entries]})
+        output.json_result(subjects=[_fields(each) for each in entries])
     elif entries:
         rows = [
             [
@@ -115,7 +115,7 @@ def show(
         else:
             entry = msgspec.structs.replace(client.by_id(id or 0), id=id)
     if output_format is Format.JSON:
-        output.json({"schema": 1, **_fields(entry), **more, "text": entry.schema})
+        output.json_result(**_fields(entry), **more, text=entry.schema)
         return
     about = f"{entry.type}, id {entry.id}"
     if more:
@@ -171,7 +171,7 @@ def register(
                 text = f"{each.path}: {state} version {each.version} of {each.subject}"
                 output.data(f"{text}, id {each.id}")
     if output_format is Format.JSON:
-        output.json({"schema": 1, "files": rows})
+        output.json_result(files=rows)
 
 
 @app.command()
@@ -235,7 +235,7 @@ def check(
             for each in results
         ]
         more = {} if against is None else {"only_old": only_old}
-        output.json({"schema": 1, "is_compatible": is_compatible, "files": rows, **more})
+        output.json_result(is_compatible=is_compatible, files=rows, **more)
     else:
         for each in results:
             for line in _verdict(each, earlier, same.get(each.subject, {})):
@@ -288,7 +288,7 @@ def delete(
                 raise
     if output_format is Format.JSON:
         fields = {"subject": subject, "versions": versions, "is_permanent": permanent}
-        output.json({"schema": 1, **fields})
+        output.json_result(**fields)
 
 
 @app.command()
@@ -325,7 +325,7 @@ def config(
         source = "subject" if subject and client.has_own_level(subject) else "registry"
         level = client.level(subject)
     if output_format is Format.JSON:
-        output.json({"schema": 1, "subject": subject, "compatibility": level, "source": source})
+        output.json_result(subject=subject, compatibility=level, source=source)
     else:
         output.table(["SUBJECT", "COMPATIBILITY", "SOURCE"], [[subject, level, source]])
 

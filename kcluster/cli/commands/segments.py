@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import typer
 
-from kcluster.basics.model import COORDINATOR, output_id
+from kcluster.basics.model import COORDINATOR, duration_text, output_id
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -70,7 +70,7 @@ def segments(
             msgspec.structs.replace(each, broker=output_id(each.broker, cluster_file.first_id))
             for each in found
         ]
-        output.json({"schema": 1, "cluster": cluster, "segments": listed})
+        output.json_result(cluster=cluster, segments=listed)
         return
     if not found:
         output.note("no segments; create a topic with kcluster topic create NAME")
@@ -130,7 +130,7 @@ def _row(segment: SegmentFile, *, is_wide: bool) -> list[Any]:
         output.size(segment.bytes),
         segment.index_entries,
         segment.time_index_entries,
-        None if segment.age_ms is None else output.duration(segment.age_ms),
+        None if segment.age_ms is None else duration_text(segment.age_ms),
         "active" if segment.is_active else "damaged" if segment.problem else "sealed",
         segment.leader_epochs,
     ]

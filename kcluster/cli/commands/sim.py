@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 
-from kcluster.basics.model import counted
+from kcluster.basics.model import counted, duration_text
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import Format, OutputFormat, milliseconds
 from kcluster.cli.framework.parameters import flag, option
@@ -174,12 +174,11 @@ def _refuse_both(some: dict[str, Any], others: dict[str, Any]) -> None:
 
 def _list_mutants(*, is_json: bool) -> int:
     from kcluster.sim.mutants.catalog import ALL_MUTANTS
-    from kcluster.sim.results import SCHEMA
 
     found = ALL_MUTANTS.values()
     if is_json:
         listed = [{"name": each.name, "breaks": each.breaks} for each in found]
-        output.json({"schema": SCHEMA, "mutants": listed})
+        output.json_result(mutants=listed)
     else:
         output.table(["MUTANT", "BREAKS"], [[each.name, each.breaks] for each in found])
     return 0
@@ -241,9 +240,7 @@ def _print_outcome(trial: Trial, outcome: TrialOutcome) -> None:
     output.data(f"faults: {_counts(outcome.faults)}")
     output.data(f"rare states: {_counts(outcome.reached)}")
     if outcome.failure is None:
-        output.data(
-            f"recovered {output.duration(outcome.converged_ms)} after the end of the faults"
-        )
+        output.data(f"recovered {duration_text(outcome.converged_ms)} after the end of the faults")
         return
     output.document(outcome.failure.message)
     output.data(f"replay: {trial.command('--trace')}")
@@ -445,9 +442,7 @@ def _print_summary(summary: Summary) -> None:
         f" {len(summary.failures)} failed; {summary.seeds_now:,} of them in this run, at"
         f" {summary.seeds_per_minute:,.0f} per minute"
     )
-    output.data(
-        f"{summary.steps:,} steps, {output.duration(summary.simulated_ms)} of simulated time"
-    )
+    output.data(f"{summary.steps:,} steps, {duration_text(summary.simulated_ms)} of simulated time")
     for heading, counts in (("FAULT", summary.faults), ("RARE STATE", summary.reached)):
         output.data("")
         rows = [[name, f"{count:,}"] for name, count in counts.items()]

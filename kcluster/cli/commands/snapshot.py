@@ -107,7 +107,7 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
     if output_format is Format.JSON:
         fields = ("name", "saved_ms", "brokers", "size_bytes")
         snapshots = [dict(zip(fields, row, strict=True)) for row in rows]
-        output.json({"schema": 1, "snapshots": snapshots})
+        output.json_result(snapshots=snapshots)
     elif rows:
         cells = [
             [name, output.moment(ms), count, output.size(size)] for name, ms, count, size in rows

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import typer
 
 from kcluster.basics.command_hints import typed
-from kcluster.basics.model import NO_LEADER, address_text, counted, time_text
+from kcluster.basics.model import NO_LEADER, address_text, counted, duration_text, time_text
 from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -228,7 +228,7 @@ def _report(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
 
 def _controller(snapshot: ClusterSnapshot) -> str:
     if snapshot.external is None:
-        return f"  coordinator {snapshot.coordinator.state}  up {output.duration(snapshot.up_ms)}"
+        return f"  coordinator {snapshot.coordinator.state}  up {duration_text(snapshot.up_ms)}"
     controller = snapshot.external.controller
     return "" if controller is None else f"  controller {controller}"
 
@@ -237,7 +237,7 @@ def _fault(fault: ActiveFault, now_ms: int) -> str:
     if fault.ends_ms is None:
         return typed(f"{fault.number}: {fault.text}; to end it: kcluster heal {fault.number}")
     left_ms = max(0, fault.ends_ms - now_ms)
-    return f"{fault.number}: {fault.text}; ends in {output.duration(left_ms)}"
+    return f"{fault.number}: {fault.text}; ends in {duration_text(left_ms)}"
 
 
 def _brokers(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:

@@ -148,7 +148,7 @@ def ls(
         for topic in topics
     ]
     if output_format is Format.JSON:
-        output.json({"schema": 1, "topics": rows})
+        output.json_result(topics=rows)
     elif rows:
         columns = ["TOPIC", "PARTITIONS", "REPLICAS", "UNDER-REPLICATED", "OFFLINE"]
         output.table(columns, [list(row.values()) for row in rows], numbers=columns[1:])
@@ -183,10 +183,13 @@ def _describe(name: str, cluster: str, bootstrap: str | None, output_format: For
     idle = {config.name: config.no_effect.rstrip(".") for config in own if config.no_effect}
     if output_format is Format.JSON:
         overrides = {config.name: config.value or "" for config in own}
-        output.json(
-            {"schema": 1, "topic": name, "topic_id": topic.id, "configs": overrides,
-             "without_effect": idle, "partitions": partitions.values}
-        )  # fmt: skip
+        output.json_result(
+            topic=name,
+            topic_id=topic.id,
+            configs=overrides,
+            without_effect=idle,
+            partitions=partitions.values,
+        )
         return
     output.data(f"{name}  id {topic.id}")
     for config in sorted(own, key=lambda config: config.name):

@@ -10,7 +10,7 @@ import typer
 from msgspec.structs import asdict
 
 from kcluster.basics.command_hints import naming, quoted, typed
-from kcluster.basics.model import TopicPartition, similar_names
+from kcluster.basics.model import TopicPartition, duration_text, similar_names
 from kcluster.cli.framework import output
 from kcluster.cli.framework.kafka import (
     as_objects,
@@ -38,9 +38,6 @@ app = typer.Typer(
 )
 
 
-SCHEMA = 1
-"""Version of the JSON output. It rises when a field changes its meaning."""
-
 SUBJECT = "transactions"
 
 
@@ -64,7 +61,7 @@ def ls(
     if output_format is Format.JSON:
         listed = [_row(each, now_ms) for each in found]
         in_logs = list(map(_open_row, hanging))
-        output.json({"schema": SCHEMA, "transactions": listed, "hanging": in_logs})
+        output.json_result(transactions=listed, hanging=in_logs)
         return
     if not found and not hanging:
         output.note("no transactional ids; a producer with a transactional.id makes one")
@@ -128,7 +125,7 @@ def describe(
             for tp, transactions in held.items()
         ]
         listed = [_row(each, now_ms) for each in found]
-        output.json({"schema": SCHEMA, "transactions": listed, "partitions": logs})
+        output.json_result(transactions=listed, partitions=logs)
         return
     for transaction in found:
         output.data(_headline(transaction, now_ms))
@@ -168,7 +165,7 @@ def _now_ms() -> int:
 
 
 def _open_for(since_ms: int | None, now_ms: int) -> str | None:
-    return None if since_ms is None else output.duration(max(0, now_ms - since_ms))
+    return None if since_ms is None else duration_text(max(0, now_ms - since_ms))
 
 
 def _partition(each: OpenTransaction) -> TopicPartition:
@@ -180,7 +177,7 @@ def _headline(transaction: Transaction, now_ms: int) -> str:
     return (
         f"{transaction.transactional_id}  {transaction.state}"
         + (f"  open for {age}" if age else "  no open transaction")
-        + f"  timeout {output.duration(transaction.timeout_ms)}"
+        + f"  timeout {duration_text(transaction.timeout_ms)}"
         f"  coordinator {transaction.coordinator}"
     )
 

@@ -155,7 +155,7 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
             }
         )
     if output_format is Format.JSON:
-        output.json({"schema": 1, "users": rows})
+        output.json_result(users=rows)
     elif rows:
         output.table(["USER", "MECHANISMS", "PASSWORD FILE"], [list(row.values()) for row in rows])
     else:

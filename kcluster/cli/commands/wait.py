@@ -52,7 +52,7 @@ def attached(name: str, timeout: str | None) -> Iterator[tuple[Cluster, float | 
 
 def _show(output_format: Format, text: str, **fields: object) -> None:
     if output_format is Format.JSON:
-        output.json({"schema": 1, **fields})
+        output.json_result(**fields)
     else:
         output.data(text)
 

@@ -99,7 +99,7 @@ def why(
     if output_format is WhyFormat.JSON:
         parts = [_as_json(history, returned[history.tp], since_ms) for history in histories]
         whole = {"topic": partition, "partitions": parts}
-        output.json({"schema": 1, **(whole if partitions[0].topic == partition else parts[0])})
+        output.json_result(**(whole if partitions[0].topic == partition else parts[0]))
         return
     for history in histories:
         if history is not histories[0]:
@@ -321,7 +321,7 @@ def _print_group(history: GroupHistory, since_ms: int, output_format: WhyFormat)
     ]
     returned = _since(history.returned, since_ms)
     if output_format is WhyFormat.JSON:
-        output.json({"schema": 1, **asdict(history), "entries": entries, "returned": returned})
+        output.json_result(**asdict(history) | {"entries": entries, "returned": returned})
         return
     if not history.is_whole:
         begins = clock(history.journal_begins_ms)

@@ -93,6 +93,11 @@ def json(value: object) -> None:
     document((msgspec.json.format(encoded) if sys.stdout.isatty() else encoded).decode())
 
 
+def json_result(**fields: object) -> None:
+    """Print the result of a command as a JSON object, which begins with its format's version."""
+    json({"schema": 1, **fields})
+
+
 def note(text: str) -> None:
     """Print progress or a hint. `typed` adapts the commands in it to this user's command line."""
     _note(printable(typed(text)))
@@ -226,17 +231,6 @@ def console(*, is_error: bool = False) -> Console:
         highlight=False,
         soft_wrap=not is_terminal,
     )
-
-
-def duration(ms: float) -> str:
-    """A duration as text: 12 ms, 3.4 s, 5 min, 2.0 h."""
-    if ms < 1000:
-        return f"{ms:.0f} ms"
-    if ms < 60_000:
-        return f"{ms / 1000:.1f} s"
-    if ms < 3_600_000:
-        return f"{ms / 60_000:.0f} min"
-    return f"{ms / 3_600_000:.1f} h"
 
 
 def moment(wall_ms: int | None) -> str | None:

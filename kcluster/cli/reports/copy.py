@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 
-from kcluster.basics.model import counted, first_names, printable
+from kcluster.basics.model import counted, duration_text, first_names, printable
 from kcluster.cli.commands.load import interrupts
 from kcluster.cli.framework import output
 from kcluster.errors import UsageError
@@ -141,7 +141,7 @@ class Meter(Watcher):
         if self._latest.records and not self._follows:
             took_s = self._latest_at - began
             rate = _rate(self._latest, Progress(0, 0, 0, 0), took_s)
-            output.note(f"the records took {output.duration(1000 * took_s)}: {rate}")
+            output.note(f"the records took {duration_text(1000 * took_s)}: {rate}")
 
     def copied(self, progress: Progress) -> None:
         now = time.monotonic()

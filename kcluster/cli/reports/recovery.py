@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
+from kcluster.basics.model import duration_text
 from kcluster.cli.framework import output
 
 if TYPE_CHECKING:
@@ -64,7 +65,7 @@ def recoveries_shown(control: ControlClient) -> Iterator[RecoveryLine]:
         for recovery in working.recoveries:
             line.show(recovery.id, recovery.done_bytes, recovery.total_bytes)
         for id, left_ms in working.sessions_left_ms.items():
-            left = output.duration(left_ms)
+            left = duration_text(left_ms)
             line.say(id, f"waits for up to {left}, until the session of its last process has ended")
 
     control.on_working = show

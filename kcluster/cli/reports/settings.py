@@ -39,7 +39,7 @@ def print_configs(kind: str, name: str, configs: Iterable[Config], output_format
         for each in configs
     ]
     if output_format is Format.JSON:
-        output.json({"schema": 1, kind: name, "configs": rows})
+        output.json_result(**{kind: name}, configs=rows)
         return
     # The settings of the topic or group itself come first, because users mostly look for them.
     rows.sort(key=lambda row: row["source"] != kind)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from kcluster.basics.model import TopicPartition, counted, first_names, member_name
+from kcluster.basics.model import TopicPartition, counted, duration_text, first_names, member_name
 from kcluster.cli.framework import output
 from kcluster.client_core.results import Group
 from kcluster.config.dead_letters import ENABLED, objection
 from kcluster.core.event_rate_limit import SHOWN
-from kcluster.core.rebalance_texts import MAYBE_MORE, letters_text, range_text, span_text
+from kcluster.core.rebalance_texts import MAYBE_MORE, letters_text, range_text
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.observe import shares
 from kcluster.observe.local_time import clock
@@ -115,7 +115,7 @@ def _print_ranges(states: InFlight, *, is_wide: bool) -> None:
         rows += [
             [str(tp), range_text(each.first_offset, each.last_offset), each.state,
              f"{each.delivery_count} of {state.delivery_limit}", shares.holder(each) or None,
-             span_text(each.lock_left_ms) if each.state == shares.ACQUIRED else None]
+             duration_text(each.lock_left_ms) if each.state == shares.ACQUIRED else None]
             for each in shown
         ]  # fmt: skip
     if rows:

@@ -24,6 +24,7 @@ from pathlib import Path
 
 import msgspec
 
+from kcluster.basics import clock
 from kcluster.basics.model import COORDINATOR, REGISTRY, SUPERVISOR
 from kcluster.errors import UsageError
 from kcluster.processes.datadir.directories import adopt, check_owner, check_usable, find_place
@@ -169,11 +170,8 @@ class Workdir:
                         f"kcluster down --force -c {self.cluster.name}",
                     )
                 time.sleep(0.005)
-        deadline = time.monotonic() + REGISTRY_END_S
-        while stored.registry_port and not is_free(stored, stored.registry_port):
-            if time.monotonic() > deadline:
-                return  # another program has the port
-            time.sleep(0.005)
+        if port := stored.registry_port:  # After the timeout, another program has the port.
+            clock.wait_until(lambda: is_free(stored, port), REGISTRY_END_S)
 
     def settle(self) -> None:
         """Write the cluster to disk, because its start goes ahead. Before this call, nothing in the

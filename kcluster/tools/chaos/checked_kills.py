@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from typing import Final
 
+from kcluster.basics import clock
 from kcluster.cluster.operations.kill import KillPlan, KillResult
 from kcluster.supervisor_client.process_commands import process_names
 from kcluster.tools.chaos.load.load import Load, LoadPlan
@@ -25,9 +25,7 @@ def under_load(
     load = Load(LoadPlan(duration_s=None), cluster, command)
     load.prepare()
     load.start()
-    deadline = time.monotonic() + FIRST_RECORD_S
-    while not load.tick().acknowledged and time.monotonic() < deadline and not is_over():
-        time.sleep(POLL_S)
+    clock.wait_until(lambda: load.tick().acknowledged or is_over(), FIRST_RECORD_S, POLL_S)
     result = kill()
     load.stop()
     on_note("writing has ended; waiting for acknowledgements and until all replicas are in sync")

@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from kcluster.basics.model import TopicPartition
+from kcluster.basics.model import TopicPartition, duration_text
 
 CELL_MS: Final = 5_000
 """The graph of the lag has one bar for this time: its lowest value."""
@@ -275,7 +275,7 @@ class Course:
         if growth >= -self._steady_per_s:
             text = "not at this rate: it reads as fast as producers write"
             return Outlook("not yet", text, "warn")
-        time = duration(lag / -growth)
+        time = duration_text(1000 * max(1, lag / -growth), decimals=0)
         return Outlook(f"in {time}", f"in {time}", "warn")
 
 
@@ -297,17 +297,3 @@ def _rate(points: Sequence[tuple[int, int]]) -> float | None:
     # The lag of a share group and the end of a log are read at different times, so what the group
     # has reached can seem to fall.
     return 1000 * max(0, last[1] - first[1]) / (last[0] - first[0])
-
-
-def duration(seconds: float) -> str:
-    """12 s, 2 m 10 s, 3 h 5 m, 4 d 2 h."""
-    whole = max(1, round(seconds))
-    for unit, size, below, part in (
-        ("d", 86_400, "h", 3600),
-        ("h", 3600, "m", 60),
-        ("m", 60, "s", 1),
-    ):
-        if whole >= size:
-            rest = whole % size // part
-            return f"{whole // size} {unit} {rest} {below}" if rest else f"{whole // size} {unit}"
-    return f"{whole} s"

@@ -6,9 +6,9 @@ import textwrap
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from kcluster.basics.model import TopicPartition, counted, process_name
+from kcluster.basics.model import TopicPartition, counted, duration_text, process_name
 from kcluster.client_core.results import NOT_READY, GroupMember, Tasks
-from kcluster.core.rebalance_texts import range_text, span_text
+from kcluster.core.rebalance_texts import range_text
 from kcluster.tui.groups.course import CELL_MS, Course
 from kcluster.tui.groups.watch import REBALANCES, GroupWatch, WatchedGroup
 from kcluster.tui.groups.why import deleted, idle, is_idle, name, why
@@ -308,7 +308,7 @@ def _shared_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
         if records.state == shares.ARCHIVING:
             awaited = clean(shares.letter_text(group.in_flight[row.tp]))
         return text.add(f" has ended; waits for {awaited}", "dim").line()
-    lock = span_text(records.lock_left_ms)
+    lock = duration_text(records.lock_left_ms)
     return text.add(f"  lock {lock:>6}  held by {clean(shares.holder(records))}").line()
 
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
+from kcluster.basics.model import time_text
 from kcluster.config.topics import TOPIC_SETTINGS
 from kcluster.errors import KclusterError
 from kcluster.tui import keys
@@ -296,17 +297,9 @@ def retention(settings: Mapping[str, str]) -> str:
     words = ["compact"] if "compact" in policy else []
     if "delete" in policy:
         age, size = int(settings["retention.ms"]), int(settings["retention.bytes"])
-        words += [duration(age)] if age >= 0 else []
+        words += [time_text(age)] if age >= 0 else []
         words += [figures.size(size)] if size >= 0 else []
     return " ".join(words) or "forever"
-
-
-def duration(ms: int) -> str:
-    """In the largest unit that gives a whole number: 7d, 90s, 1500ms."""
-    for unit, length in (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000)):
-        if ms and ms % length == 0:
-            return f"{ms // length}{unit}"
-    return f"{ms}ms"
 
 
 def partition_rows(topic: TopicFigures, width: int, room: int) -> list[Line]:

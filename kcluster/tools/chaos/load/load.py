@@ -20,6 +20,7 @@ import time
 from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics import clock
 from kcluster.check.groups import GroupHistory
 from kcluster.client.admin import Admin, admin_for
 from kcluster.client.transport.connect import Target
@@ -317,15 +318,12 @@ class Load:
 
     def _await_ends(self, reading: list[Seen], settle_s: float) -> bool:
         """Wait until readers have reached the end of each partition. False when they have not."""
-        deadline = time.monotonic() + settle_s
-        while time.monotonic() < deadline:
-            if all(
-                seen.next_offset >= end.high_watermark >= 0
-                for seen, end in zip(reading, self._ends, strict=True)
-            ):
-                return True
-            time.sleep(AGAIN_S)
-        return False
+
+        def has_read_all() -> bool:
+            pairs = zip(reading, self._ends, strict=True)
+            return all(seen.next_offset >= end.high_watermark >= 0 for seen, end in pairs)
+
+        return clock.wait_until(has_read_all, settle_s, AGAIN_S)
 
     def _finish_reading(self, settle_s: float) -> None:
         if self._share is not None:

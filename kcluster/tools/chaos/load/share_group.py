@@ -7,6 +7,7 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
+from kcluster.basics import clock
 from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import Admin, admin_for
 from kcluster.client.transport.connect import Target
@@ -84,10 +85,10 @@ class ShareGroup:
         deadline = time.monotonic() + timeout_s
         while time.monotonic() < deadline:
             with contextlib.suppress(*BROKEN), admin_for(self._target, BROKER_MS) as admin:
-                while time.monotonic() < deadline:
-                    if self._is_at(high_watermarks, self._starts(admin)):
-                        return True
-                    time.sleep(AGAIN_S)
+                left_s = deadline - time.monotonic()
+                return clock.wait_until(
+                    lambda: self._is_at(high_watermarks, self._starts(admin)), left_s, AGAIN_S
+                )
             time.sleep(AGAIN_S)
         return False
 
