@@ -18,6 +18,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.core.broker.broker import BrokerCore
+from kcluster.sim.mutants import log
 from kcluster.sim.mutants.catalog import (
     ALL_MUTANTS,
     BUGS,
@@ -147,7 +148,7 @@ def test_is_caught_says_whether_a_seed_catches_a_mutant():
     assert not is_caught("fenced-replica-joins", 5)
 
 
-@pytest.mark.parametrize("file, is_caught", [("some_mutants.py", False), ("broker.py", True)])
+@pytest.mark.parametrize("file, is_caught", [(log.__file__, False), ("broker.py", True)])
 def test_an_error_in_the_function_of_a_mutant_is_not_its_effect(file, is_caught):
     functions = {}
     exec(compile("def settle(self, turn): self.there_is_none", file, "exec"), functions)

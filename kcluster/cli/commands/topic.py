@@ -11,7 +11,7 @@ import typer
 from kcluster.basics.command_hints import naming
 from kcluster.basics.model import NO_LEADER, TopicPartition, counted
 from kcluster.cli.commands import cleanup, offsets
-from kcluster.cli.framework import output
+from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.broker_settings import note_topic_settings
 from kcluster.cli.framework.kafka import admin_of, refusal, refusing, unless_missing, where
 from kcluster.cli.framework.options import (
@@ -174,12 +174,12 @@ def describe(
 
 
 def _describe(name: str, cluster: str, bootstrap: str | None, output_format: Format) -> None:
-    at = where(cluster, bootstrap)
+    at, is_local = where(cluster, bootstrap), connection_options.is_local(bootstrap)
     with admin_of(cluster, bootstrap) as admin:
         with refusing(f"there is no topic {name}", f"kcluster topic ls{at}", admin, name):
             [topic] = admin.topics([name])
         own = [config for config in _configs(admin, name, at) if config.source == "topic"]
-        partitions = _with_sizes(cluster, name) if bootstrap is None else _with_ends(admin, topic)
+        partitions = _with_sizes(cluster, name) if is_local else _with_ends(admin, topic)
     idle = {config.name: config.no_effect.rstrip(".") for config in own if config.no_effect}
     if output_format is Format.JSON:
         overrides = {config.name: config.value or "" for config in own}
@@ -196,7 +196,7 @@ def _describe(name: str, cluster: str, bootstrap: str | None, output_format: For
         why = f"  (without effect: {idle[config.name]})" if config.name in idle else ""
         output.data(f"  {config.name}={config.value or ''}{why}")
     columns = ["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "LOG START", "HIGH WATERMARK"]
-    if bootstrap is None:
+    if is_local:
         columns.append("SIZE")
     numbers = ["PARTITION", "LEADER", "EPOCH", "LOG START", "HIGH WATERMARK", "SIZE"]
     output.table(columns, partitions.rows, numbers=numbers)

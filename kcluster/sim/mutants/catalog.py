@@ -170,7 +170,7 @@ def is_effect(error: Exception) -> bool:
     """Whether a mutant made a state machine fail. Otherwise its own function is wrong, so nothing
     was tested: it does not fit the one that it replaces, or raises the error itself."""
     raised_in = traceback.extract_tb(error.__traceback__)[-1].filename
-    return not isinstance(error, TypeError) and not Path(raised_in).stem.endswith("_mutants")
+    return not isinstance(error, TypeError) and Path(raised_in).parent != Path(__file__).parent
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -140,3 +141,11 @@ def test_internal_topics_are_listed_when_asked_for(cluster: LiveCluster) -> None
     everything = [topic["topic"] for topic in as_json("topic", "ls", "--internal")["topics"]]
     assert name not in listed
     assert name in everything
+
+
+def test_a_topic_is_described_with_only_a_properties_file(
+    cluster: LiveCluster, topic: str, tmp_path: Path
+) -> None:
+    (file := tmp_path / "client.properties").write_text(f"bootstrap.servers={cluster.bootstrap}")
+    done = kcluster("topic", "describe", topic, "--client-config", str(file))
+    assert (done.returncode, "HIGH WATERMARK" in done.stdout) == (0, True), done.stderr
