@@ -15,7 +15,7 @@
     +-- DiskError               a disk operation failed
     +-- ApiError                a response has a Kafka error code
         +-- TransactionAborted  run the transaction again, with the same producer
-        +-- ProducerFailed      a transactional producer cannot go on: create a new one
+        +-- ProducerFailed      a transactional producer cannot continue: create a new one
             +-- ProducerFenced  its transactional id has another producer, or it was too slow
 
 There are three kinds of errors. A bug raises AssertionError. When a server refuses a request, its
@@ -58,8 +58,8 @@ class UsageError(KclusterError):
     traceback shows all three. The subclass says what kind of error it is."""
 
     exit_code = 1
-    """The exit code of a command that ends with this kind of error. Only the command line reads it;
-    other code catches the subclass."""
+    """The exit code of a command that exits with this kind of error. Only the command line reads
+    it; other code catches the subclass."""
 
     value: str | None = None
     """The wrong value as the user typed it, if `hint` has a correct one in its place."""
@@ -172,7 +172,7 @@ class CorruptLogError(KclusterError):
 
 
 def errno_name(errno: int) -> str:
-    """The name of an error of the operating system, such as ENOSPC."""
+    """Return the name of an error number of the operating system, such as ENOSPC."""
     return errnos.errorcode.get(errno, f"errno {errno}")
 
 
@@ -426,10 +426,11 @@ RETRIABLE = frozenset(
         ErrorCode.SHARE_SESSION_LIMIT_REACHED,
     }
 )
-"""The same request may succeed later, so these codes are no refusal of what it asks for. Their
-exceptions in `Errors` of Apache Kafka 4.4 are the subclasses of `RetriableException`."""
+"""The error codes after which the same request may succeed later. Their exceptions in `Errors` of
+Apache Kafka 4.4 are the subclasses of `RetriableException`."""
 
 
 def error_name(code: int) -> str:
-    """Kafka's name of an error code, or "error 140" for one that is newer than `ErrorCode`."""
+    """Return Kafka's name of an error code, or "error 140" for one that is newer than
+    `ErrorCode`."""
     return next((each.name for each in ErrorCode if each == code), f"error {code}")

@@ -1,9 +1,9 @@
-"""The functions of `time` that measure real time, also while a test's clock stands still.
+"""Provides functions of `time` that measure real time, even while a test has frozen the clock.
 
 Libraries such as freezegun replace `time.monotonic` and `time.sleep`, in the module `time` and in
 all modules that have imported them by name. A deadline would then never pass. The functions here
 belong to a second instance of Python's built-in module, which such libraries do not know. They are
-real also when kcluster is imported while the clock stands still, and cost what those of `time` do.
+real even if kcluster is imported while the clock is frozen, and cost what those of `time` do.
 
 Code that runs in the program of a user takes them from here for deadlines, pauses and durations:
 
@@ -24,7 +24,7 @@ from typing import Any, Final
 
 
 def _second_instance(name: str) -> Any:
-    """A new instance of a built-in module. `sys.modules` keeps the first one."""
+    """Create a second instance of a built-in module. `sys.modules` keeps the first one."""
     spec = BuiltinImporter.find_spec(name)
     assert spec is not None, f"{name} is not built in"
     module = BuiltinImporter.create_module(spec)

@@ -1,8 +1,9 @@
 """Adapts the commands in hints, errors and the TUI, so that the user can copy and run them.
 
-Texts name a command simply as `kcluster status`. Before a text is printed, `typed` replaces that by
-the command line that works here, such as `.venv/bin/kcluster status -c orders`: with the path when
-`kcluster` is not on the PATH, and with the cluster that the current command line names.
+Texts name a command simply as `kcluster status`. Before a text is printed, `rewrite_commands`
+replaces that by the command line that works here, such as `.venv/bin/kcluster status -c orders`:
+with the path when `kcluster` is not on the PATH, and with the cluster that the current command line
+names.
 """
 
 from __future__ import annotations
@@ -39,14 +40,14 @@ SECTIONS = {
 """The headings of `kcluster --help`, and the commands under each."""
 
 COMMANDS = tuple(name for names in SECTIONS.values() for name in names)
-"""All commands, in the order of `--help`. They also tell a command line from a sentence such as
-"kcluster has no TLS"."""
+"""All commands, in the order of `--help`. The list is also used to distinguish a command line from
+a sentence such as "kcluster has no TLS"."""
 
 GROUPS = frozenset({
     "fault", "clock", "topic", "group", "transaction", "user", "quota", "acl", "cert", "snapshot",
     "chaos", "bench", "config", "schema", "wait",
 })  # fmt: skip
-"""Groups: the next word names one of their commands, as in `topic create`."""
+"""The commands that have subcommands, as in `topic create`."""
 
 SYNONYMS = {
     "list": "ls",
@@ -57,32 +58,32 @@ SYNONYMS = {
     **{f"{group} rm": f"{group} delete" for group in ("topic", "group", "schema")},
     **{f"{group} delete": f"{group} rm" for group in ("user", "acl", "snapshot")},
 }
-"""Other names of commands. `own_names` replaces them before anything reads the command line, so
+"""Aliases of commands. `resolve_aliases` replaces them before anything reads the command line, so
 guards, config files, variables and hints know only one name of each command."""
 
 WITHOUT_CLUSTER = frozenset({
     "run", "test-app", "ls", "version", "sim", "config", "completion", "dump-segment", "bench",
     "chaos",
 })  # fmt: skip
-"""Commands without the option -c; of groups, those in which not every command has it."""
+"""Commands without the option -c. A command group is listed if one of its commands lacks it."""
 
 WITH_BOOTSTRAP = frozenset({
     "top", "topic", "group", "groups", "transaction", "acl", "produce", "consume", "load", "status",
     "schema",
 })  # fmt: skip
-"""Commands with the option -b; of groups, those in which every command has it."""
+"""Commands with the option -b. A command group is listed if all its commands have it."""
 
 WITH_REGISTRY = frozenset({"schema", "produce", "consume", "top"})
-"""Commands with the option --registry, and with those whose names begin like it."""
+"""Commands that have the option --registry and the options that begin with `--registry`."""
 
 PROJECT_FILE = "kcluster.toml"
 PROJECT_TABLES = ("brokers", "topics", "users", "acls", "quotas", "schemas")
-"""These tables of that file describe a cluster. No command may get one of their names."""
+"""The tables of PROJECT_FILE that describe a cluster. No command may have one of their names."""
 
 _COMMAND = re.compile(r"(?<![\w./-])kcluster (?=[a-z])")
 
 CONNECTION_OPTIONS = ("--tls", "--ca", "--user", "--password-file", "--client-config")
-"""The options that say how to connect, of commands with -b."""
+"""The options that say how to connect to a cluster. Commands with -b have them."""
 
 _target: tuple[str, ...] = ()
 """The options -c or -b of this command line."""
@@ -91,16 +92,17 @@ _connection: tuple[str, ...] = ()
 _registry: tuple[str, ...] = ()
 """The options --registry... of this command line, without the credentials in the URL."""
 _has_file = False
-"""Whether the command has a properties file, from any place."""
+"""Whether the command uses a client properties file, however it was specified."""
 _is_saved = False
 """Whether -c has the saved name of a cluster that kcluster does not run."""
 
 
 def unused_parent_file() -> str:
-    """Return a note if only a directory above the working directory has a project's file.
+    """Return a note for the user if kcluster.toml exists only in a parent directory, otherwise "".
 
     That file is not used, because its key `cluster` could lead `kcluster down` to a cluster that
-    the user does not expect."""
+    the user does not expect.
+    """
     with contextlib.suppress(OSError):  # The working directory may be deleted.
         for place in [] if Path(PROJECT_FILE).is_file() else Path.cwd().parents:
             if (place / PROJECT_FILE).is_file():
@@ -109,7 +111,8 @@ def unused_parent_file() -> str:
 
 
 def own_names(arguments: Sequence[str]) -> list[str]:
-    """The command line, with the command's own name if it begins with one of SYNONYMS."""
+    """Replace a command alias (see SYNONYMS) at the start of the arguments by the command's
+    name."""
     for synonym, name in SYNONYMS.items():
         words = synonym.split()
         if list(arguments[: len(words)]) == words:
@@ -140,19 +143,19 @@ def remember(arguments: Sequence[str]) -> None:
 
 
 def remember_target(target: tuple[str, ...], *, has_file: bool) -> None:
-    """Store the typed -c or -b with its value, and whether the command has a properties file."""
+    """Store the option -c or -b with its value, and whether the command has a properties file."""
     global _target, _has_file
     _target, _has_file = target, has_file
 
 
 def without_password(text: str) -> str:
-    """The text without the user and the password of each URL in it, as that of a schema registry
-    may have them."""
+    """Remove the user and the password from each URL in the text, such as that of a schema
+    registry."""
     return re.sub(r"(?i)(https?://)\S*@", r"\1", text)
 
 
 def remember_saved() -> None:
-    """Store that the name of the cluster is a saved one."""
+    """Record that -c has the saved name of a cluster that kcluster does not run."""
     global _is_saved  # noqa: PLW0603 - as above
     _is_saved = True
 
@@ -162,13 +165,13 @@ def is_saved() -> bool:
 
 
 def target() -> tuple[str, ...]:
-    """The option -c or -b of this command line and its value; () without either."""
+    """Return the option -c or -b of this command line with its value, or () if it has neither."""
     return _target
 
 
 def is_local() -> bool:
-    """Whether this command line names a cluster of this machine. A properties file has the address
-    of another one."""
+    """Whether this command line refers to a cluster on this machine. A client properties file
+    counts as the address of a remote cluster."""
     return not _is_saved and (_target[:1] == ("-c",) or not (_target or _has_file))
 
 
@@ -183,10 +186,11 @@ def _given(arguments: Sequence[str], short: str, long: str) -> tuple[str, ...]:
 
 
 def quoted(word: str) -> str:
-    """The word as an argument for a shell, in one line of printable characters.
+    """Quote a word as a shell argument, in one line of printable characters.
 
     The form $'...' of POSIX.1-2024, bash and zsh has escapes for all bytes. It is also used where
-    `typed` would take a part of the word for an option or a command."""
+    `rewrite_commands` would mistake a part of the word for an option or a command.
+    """
     if word.isprintable() and " -" not in word and "kcluster " not in word:
         return shlex.quote(word)
     parts = (
@@ -199,8 +203,8 @@ def quoted(word: str) -> str:
 
 
 def naming(command: str, name: str, options: str = "") -> str:
-    """The command line for a name that a client has chosen, such as `kcluster group members 'a b'`.
-    `options` begins with a space."""
+    """Build a command line with a name that a client has chosen, safely quoted, such as `kcluster
+    group members 'a b'`. `options` begins with a space."""
     if "\0" in name:  # no argument can have it, and a shell would pass on another name
         return f"kcluster {command} --help"
     if name.startswith("-"):
@@ -209,13 +213,13 @@ def naming(command: str, name: str, options: str = "") -> str:
 
 
 def typed(text: str) -> str:
-    """The text, with each command in it as the user has to type it."""
+    """Rewrite each `kcluster ...` command in the text, so that the user can copy and run it."""
     first, *parts = _COMMAND.split(text)
     return first + "".join(map(_adapted, parts))
 
 
 def _adapted(rest: str) -> str:
-    """`kcluster` and the text after it, adapted if that begins with the name of a command."""
+    """Return "kcluster " followed by `rest`, rewritten if `rest` begins with a command name."""
     word = re.match(r"[a-z-]+", rest)
     assert word is not None
     if word[0] not in COMMANDS:
@@ -224,8 +228,8 @@ def _adapted(rest: str) -> str:
 
 
 def _with_target(name: str, command: str) -> str:
-    """A command, which begins with its `name`, with the options of this command line that say which
-    cluster it uses, and how it connects."""
+    """Insert the current command line's cluster and connection options into `command`, which begins
+    with the command name `name`."""
     end = len(name)
     options = command.partition(" -- ")[0]  # a name after `--` may look like an option
     if name in GROUPS:
@@ -259,7 +263,7 @@ def _connection_for(name: str, command: str) -> tuple[str, ...]:
 
 @functools.cache
 def program() -> str:
-    """What the user has to type to run this program.
+    """Return what the user has to type to run this program.
 
     It is "kcluster" if the shell finds this program by that name, and otherwise a path.
     """
@@ -278,7 +282,7 @@ def program() -> str:
 
 
 def _on_path(name: str) -> Path | None:
-    """The file that a shell runs for this name."""
+    """Return the executable that a shell finds on the PATH for this name, or None."""
     for place in os.environ.get("PATH", "").split(os.pathsep):
         file = Path(place or ".") / name
         if file.is_file() and os.access(file, os.X_OK):
@@ -294,7 +298,8 @@ def _is_same(one: Path, other: Path) -> bool:
 
 
 def _short(file: Path) -> str:
-    """The path relative to the working directory, or the absolute path if that is shorter."""
+    """Return the shell-quoted path, relative to the working directory or absolute, whichever is
+    shorter."""
     whole = os.path.abspath(file)  # noqa: PTH100 - must not follow links out of a virtual environment
     relative = os.path.relpath(whole)
     if "/" not in relative:

@@ -1,4 +1,4 @@
-"""The extras of the package, and the command that installs a missing one.
+"""Lists the optional dependencies (extras), and builds the command that installs a missing one.
 
 The command fits the installer that made this environment, which is recognized by its files:
 
@@ -49,18 +49,19 @@ EXTRAS: Final = {
 
 
 def missing(extra: str) -> list[str]:
-    """The requirements of this extra that are not installed."""
+    """Return the requirements of this extra that are not installed."""
     return [wanted for wanted, module in EXTRAS[extra].modules.items() if not _exists(module)]
 
 
 def require(extra: str, subject: str) -> None:
-    """Raises UsageError when a package of the extra is missing. `subject` is what needs it."""
+    """Raise UsageError if a package of the extra is missing. `subject` names the feature that needs
+    it."""
     if missing(extra):
         raise not_installed(extra, subject)
 
 
 def not_installed(extra: str, subject: str) -> UsageError:
-    """The error for a `subject`, such as "--web", that cannot import a package of this extra."""
+    """Build the error for a feature (`subject`, such as "--web") that needs this missing extra."""
     wanted = missing(extra) or list(EXTRAS[extra].modules)
     return UsageError(
         f"{subject} needs the extra `{extra}`, which is not installed",
@@ -70,13 +71,13 @@ def not_installed(extra: str, subject: str) -> UsageError:
 
 
 def package_of(requirement: str) -> str:
-    """The name in a requirement: "rich" for "rich>=13.8,<16"."""
+    """Return the package name in a requirement: "rich" for "rich>=13.8,<16"."""
     return re.split(r"[^\w.-]", requirement, maxsplit=1)[0]
 
 
 def install_command(requirements: Sequence[str], *extras: str) -> str:
-    """The shell command that adds these packages to this environment and removes none. `extras`
-    are those to ask for where the installer takes extras instead of packages."""
+    """Return the shell command that adds these packages to this environment and removes none.
+    Installers that take extras instead of packages are asked for `extras`."""
     # Servers run without `site`, so that their `sys.prefix` is not the virtual environment.
     python = sys.executable
     environment = Path(python).parent.parent
@@ -94,7 +95,8 @@ def install_command(requirements: Sequence[str], *extras: str) -> str:
 
 
 def _pipx_options(environment: Path, requirements: Sequence[str]) -> list[str]:
-    """pipx skips a package that is installed in any version, unless it has --force."""
+    """Return the options for `pipx inject`. It needs --force if a package is already installed in
+    any version, because it would skip that package."""
     import importlib.metadata  # noqa: PLC0415 - slow to import
 
     names = map(package_of, requirements)
@@ -106,7 +108,7 @@ def _pipx_options(environment: Path, requirements: Sequence[str]) -> list[str]:
 
 
 def _uv_tool_again(environment: Path, further: Sequence[str]) -> list[str]:
-    """The `uv tool install` that made this environment, with further extras.
+    """Return the `uv tool install` command that made this environment, with more extras.
 
     uv removes every package that this command does not ask for, so it has all extras that are
     installed. The result is empty if the command cannot be repeated exactly: it had other packages
@@ -136,7 +138,6 @@ def _uv_tool_again(environment: Path, further: Sequence[str]) -> list[str]:
 
 
 def _text(file: Path) -> str:
-    """The text of a file; "" if it cannot be read."""
     try:
         return file.read_text("utf-8", "replace")
     except OSError:

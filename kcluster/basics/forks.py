@@ -1,15 +1,16 @@
-"""Objects that belong to one process: clients with their connections, and clusters.
+"""Detects forks, so that a child process does not use its parent's clients and clusters.
 
 A forked child has a copy of every object of its parent, and shares the parent's sockets and pipes.
-A copy that went on would take responses that belong to the parent, or stop its cluster. So each
-such object calls `watch`, and its method `forked` is called in the child before it is used there.
+A copy that kept running would take responses that belong to the parent, or stop its cluster. So
+each such object calls `watch_for_fork`, and its method `forked` is called in the child before it is
+used there.
 
 Python calls a hook in each child that it forks. A server in C may fork without that, as uWSGI does
-by default. So Linux is also asked to fill the byte `HERE[0]` of each child with 0, and whoever uses
-such an object looks at it first.
+by default. So Linux is also asked to fill the byte `HERE[0]` of each child with 0, and code that
+uses such an object checks it first.
 
 A child process that is started anew, as with the start method `spawn` of `multiprocessing`, gets
-its arguments pickled. `OfOneProcess` refuses that.
+its arguments pickled. `ProcessBound` refuses that.
 """
 
 from __future__ import annotations
@@ -39,14 +40,14 @@ def _byte_of_this_process() -> mmap.mmap | bytearray:
 
 
 HERE: Final = _byte_of_this_process()
-"""`HERE[0]` is 0 in a child process until `see_fork` has been called. To read it for each record
-costs much less than the system call of `os.getpid`."""
+"""`HERE[0]` is 0 in a child process until `check_for_fork` has been called. Reading it for each
+record costs much less than the system call of `os.getpid`."""
 
 
 class Forkable(Protocol):
     def forked(self) -> None:
-        """This object is a copy in a child process: close its descriptors without a word to the
-        other side, and forget its locks, which a thread of the parent may hold."""
+        """Called on the copy in a forked child process. It must close its descriptors without
+        notifying the peer, and discard its locks, which a thread of the parent may hold."""
         ...
 
 
@@ -60,7 +61,7 @@ def watch(object: Forkable) -> None:
 
 
 def see_fork() -> None:
-    """If this is a new child process, tell all copies so."""
+    """If this process was just forked, call `forked` on all watched objects."""
     if HERE[0]:
         return
     with _seeing:
@@ -79,7 +80,7 @@ os.register_at_fork(after_in_child=_forked)
 
 
 def not_here(object: Any) -> UsageError:
-    """The error for the use of a copy in a child process."""
+    """Build the error for using an object of the parent in a forked child process."""
     kind = type(object).__name__
     return InvalidInput(
         f"this {kind} belongs to the parent of this process",
@@ -89,17 +90,17 @@ def not_here(object: Any) -> UsageError:
 
 
 class OfOneProcess:
-    """The base class of objects that belong to one process."""
+    """The base class of objects that only the process that created them may use. They cannot be
+    pickled or copied."""
 
     _was_forked = False
 
     def forked(self) -> None:
-        """See `Forkable.forked`."""
+        """Mark this object as a copy in a forked child process. See `Forkable.forked`."""
         self._was_forked = True
 
     @property
     def _is_copy(self) -> bool:
-        """Whether this is a copy in a forked child process."""
         see_fork()
         return self._was_forked
 

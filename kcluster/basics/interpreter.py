@@ -1,13 +1,13 @@
-"""Starts further Python processes, which run modules of kcluster.
+"""Builds the command line and the environment of Python subprocesses that run kcluster modules.
 
-    command       the command line: this Python, with a search path that is given to it
-    environment   what such a process gets of the environment
+    python_command      the command line: this Python, with an explicit module search path
+    child_environment   the environment variables that such a process inherits
 
 `python -m` would put the working directory before the standard library, and PYTHONPATH does the
 same with any other directory. A file such as `queue.py` in a project would then replace the module
 of that name. Here the standard library comes first, then the directory of this kcluster, then the
 search path of this process. So the new one finds the same kcluster and the same packages, however
-they were installed. It does not run what sites and tools start in every Python (`site`).
+they were installed. It skips the module `site`, and with it the startup hooks of other tools.
 
 This module imports almost nothing, because `kcluster up` starts its supervisor before all else.
 """
@@ -31,11 +31,12 @@ coverage, debuggers, profilers and Python's own checks, which a user means for t
 KEPT_PREFIXES = ("KCLUSTER_", "XDG_", "LC_")
 
 PLACES = ("KCLUSTER_HOME", "KCLUSTER_SOCKETS", "TMPDIR")
-"""Variables with a directory. It becomes absolute, because a supervisor changes its directory."""
+"""The environment variables that name a directory. Their paths are made absolute, because a
+supervisor changes its working directory."""
 
 
 def command(module: str, *arguments: str) -> list[str]:
-    """The command line that runs this module, as `python -m` would."""
+    """Return the command line that runs this module, as `python -m` would."""
     # -P: without the working directory; -s, -S: without `site`
     run = (
         f"import runpy, sys; sys.path += {_search_path()!r}; del sys.argv[0];"
@@ -45,7 +46,7 @@ def command(module: str, *arguments: str) -> list[str]:
 
 
 def environment() -> dict[str, str]:
-    """The environment of such a process."""
+    """Return the environment variables that a Python subprocess of kcluster inherits."""
     kept = {
         name: value
         for name, value in os.environ.items()
@@ -58,8 +59,8 @@ def environment() -> dict[str, str]:
 
 
 def _search_path() -> list[str]:
-    """Where kcluster and its packages are. The working directory may have been deleted; what is
-    relative to it is then left out."""
+    """Return the directories that contain kcluster and its dependencies. If the working directory
+    has been deleted, relative entries of `sys.path` are left out."""
     assert kcluster.__file__ is not None
     found = [os.path.dirname(os.path.dirname(kcluster.__file__))]  # noqa: PTH120 - imports nothing
     for place in sys.path:

@@ -13,7 +13,7 @@ from typing import NamedTuple, NewType
 
 BrokerId = NewType("BrokerId", int)
 TopicId = NewType("TopicId", bytes)
-"""16 bytes; Kafka prints them in URL-safe base64 without padding (KIP-516)."""
+"""The id of a topic: 16 bytes, which Kafka prints in URL-safe base64 without padding (KIP-516)."""
 
 ZERO_TOPIC_ID = TopicId(bytes(16))
 """Stands for "no topic id" in Kafka's protocol."""
@@ -31,10 +31,10 @@ SHARE_STATE_TOPIC = "__share_group_state"
 partitions is the share coordinator of the share-partitions in that partition."""
 
 NO_LEADER = -1
-"""In place of a broker id: the partition has no leader."""
+"""The leader id of a partition that has no leader."""
 
 NO_EPOCH = -1
-"""In place of any epoch: it is not known."""
+"""The value of any epoch that is not known."""
 
 READ_COMMITTED = 1
 """The isolation level of consumers that read no records of open or aborted transactions."""
@@ -56,7 +56,7 @@ OUTPUT_COORDINATOR = 0
 
 
 def output_id(process: int, first_id: int) -> int:
-    """The id of a process in JSON output, from its bus address.
+    """Convert the bus address of a process to the id that JSON output shows for it.
 
     Brokers keep their ids, and the supervisor has -1. The coordinator has 0, or -2 if the broker
     ids begin at 0 (`first_id`)."""
@@ -64,20 +64,21 @@ def output_id(process: int, first_id: int) -> int:
 
 
 def process_of_id(id: int, brokers: Container[int]) -> int:
-    """The bus address of the process that a user names by this id. 0 is the coordinator, unless a
-    broker has that id."""
+    """Return the bus address of the process that a user names by this id. 0 is the coordinator,
+    unless a broker has that id."""
     return COORDINATOR if id == OUTPUT_COORDINATOR and id not in brokers else id
 
 
 def address_text(host: str, port: int | str) -> str:
-    """`host:port`, with an IPv6 address in brackets."""
+    """Return `host:port`, with an IPv6 address in brackets."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 @functools.lru_cache(maxsize=1024)
 def java_address(text: str) -> str:
-    """An IP address as Kafka writes it (Java's `InetAddress.getHostAddress`), without its zone:
-    `0:0:0:0:0:0:0:1` for `::1`, and `127.0.0.1` for `::ffff:127.0.0.1`. Other texts stay."""
+    """Format an IP address as Kafka does (Java's `InetAddress.getHostAddress`), without its zone:
+    `0:0:0:0:0:0:0:1` for `::1`, and `127.0.0.1` for `::ffff:127.0.0.1`. Other strings are returned
+    unchanged."""
     if ":" not in text:
         return text
     import ipaddress  # noqa: PLC0415 - only needed with IPv6
@@ -91,7 +92,7 @@ def java_address(text: str) -> str:
 
 
 def counted(count: int, noun: str) -> str:
-    """A number with its noun, for users: "1 partition", "2,000 partitions", "3 batches"."""
+    """Format a count with its noun: "1 partition", "2,000 partitions", "3 batches"."""
     ending = "" if count == 1 else "es" if noun.endswith(("ch", "ss")) else "s"
     return f"{count:,} {noun}{ending}"
 
@@ -120,13 +121,14 @@ def similar_names(name: str, names: Iterable[str]) -> list[str]:
 
 
 def deleted_unread(count: int) -> str:
-    """The sentence about records that retention or `topic trim` has taken from a reader."""
+    """Return the message that retention or `topic trim` deleted `count` records before they were
+    read."""
     were, they = ("was", "it") if count == 1 else ("were", "they")
     return f"{counted(count, 'record')} {were} deleted before {they} {were} read"
 
 
 def time_text(ms: int) -> str:
-    """A time as commands accept it: 7d, 1d12h, 1m30s, 0s."""
+    """Format a duration as commands accept it: 7d, 1d12h, 1m30s, 0s."""
     parts = []
     for unit, size in (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)):
         count, ms = divmod(ms, size)
@@ -154,21 +156,21 @@ def duration_text(ms: float, *, decimals: int = 1) -> str:
 
 
 def printable(text: str) -> str:
-    """The text on one line, with control characters as escapes. Clients can give users, groups and
-    other things any name, and a terminal would follow its escape sequences."""
+    """Escape control characters, so that the text fits on one line. Clients can give users, groups
+    and other things any name, and a terminal would follow its escape sequences."""
     if text.isprintable():
         return text
     return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in text)
 
 
 def member_name(member_id: str, client_id: str, instance_id: str | None) -> str:
-    """What users call a member of a group: its instance id if it is static. Otherwise its client id
-    and the end of its member id, as members may share a client id."""
+    """Return the display name of a group member: its instance id if it is static. Otherwise it is
+    its client id and the end of its member id, because members may share a client id."""
     return instance_id or (f"{client_id} …{member_id[-6:]}" if client_id else member_id)
 
 
 def process_name(process_id: str | None) -> str:
-    """What users call an instance of Kafka Streams: the beginning of its id, which is a UUID."""
+    """Return the display name of a Kafka Streams instance: the start of its id, which is a UUID."""
     return (process_id or "")[:8]
 
 
@@ -181,7 +183,7 @@ class TopicPartition(NamedTuple):
 
 
 def by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
-    """The indexes of these partitions for each topic, both in ascending order."""
+    """Group the partition indexes by topic, with topics and indexes in ascending order."""
     topics: dict[str, list[int]] = {}
     for tp in sorted(partitions):
         topics.setdefault(tp.topic, []).append(tp.partition)
@@ -201,5 +203,5 @@ def consecutive(numbers: Iterable[int]) -> list[tuple[int, int]]:
 
 @functools.lru_cache(4096)
 def topic_id_text(topic_id: bytes) -> str:
-    """The id as Kafka prints it: 22 characters of URL-safe base64."""
+    """Format a topic id as Kafka does: 22 characters of URL-safe base64."""
     return base64.urlsafe_b64encode(topic_id).rstrip(b"=").decode()

@@ -1,4 +1,4 @@
-"""Reads numbers, sizes and durations as users type them, on the command line and in the TUI.
+"""Parses numbers, sizes and durations as users type them, on the command line and in the TUI.
 
 counts      1000   1_000   1k   1.5M                k, M, G, T are thousands
 sizes       65536  64k     64KB  64KiB  1.5G        k, M, G, T are 1024 each
@@ -29,8 +29,8 @@ _MS: Final = {
 
 
 def number(text: str, *, is_size: bool = False) -> int | float:
-    """Read a count, or a size in bytes; an int if it is whole. ValueError, with a message for the
-    user, if it is neither."""
+    """Parse a count, or a size in bytes. The result is an int if it is whole. Raises ValueError,
+    with a message for the user, for any other text."""
     found = _NUMBER.fullmatch(text.strip())
     if found is None or (found[4] and not is_size):
         example = "65536, 64k or 1.5M" if is_size else "1000, 1k or 1.5M"
@@ -48,7 +48,8 @@ def number(text: str, *, is_size: bool = False) -> int | float:
 
 
 def whole(text: str, *, is_size: bool = False) -> int:
-    """Parse a whole number as `number` does. Raises ValueError for a number with a fraction."""
+    """Parse a whole number as `parse_number` does. Raises ValueError for a number with a
+    fraction."""
     value = number(text, is_size=is_size)
     if isinstance(value, float):
         raise ValueError(f"{text!r} is not a whole number")
@@ -56,8 +57,8 @@ def whole(text: str, *, is_size: bool = False) -> int:
 
 
 def size(text: str, what: str, example: str) -> int:
-    """Read a size of at least 1 byte: 65536, 64k, 1.5M. UsageError otherwise. `what` is the name of
-    the option, and `example` a correct command, both for the error."""
+    """Parse a size of at least 1 byte, such as 65536, 64k or 1.5M, or raise UsageError. The error
+    shows `what`, the name of the option, and `example`, a correct command."""
     try:
         found = int(number(text, is_size=True))
         if not 1 <= found < 1 << 62:
@@ -69,8 +70,8 @@ def size(text: str, what: str, example: str) -> int:
 
 
 def percentage(text: str, what: str, example: str) -> float:
-    """Read a percentage above 0 and up to 100, with or without `%`, as a share of 1. UsageError
-    otherwise. `what` and `example` are as for `size`."""
+    """Parse a percentage above 0 and up to 100, with or without `%`, into a fraction of 1, or raise
+    UsageError. `what` and `example` are as for `parse_size`."""
     try:
         found = number(text.strip().removesuffix("%")) / 100
     except ValueError:
@@ -82,7 +83,8 @@ def percentage(text: str, what: str, example: str) -> float:
 
 
 def milliseconds(text: str) -> int:
-    """Read a duration: 500ms, 5s, 1m30s, 7d, 1w, or a number of seconds. UsageError otherwise."""
+    """Parse a duration, such as 500ms, 5s, 1m30s, 7d, 1w or a number of seconds, or raise
+    UsageError."""
     given, at, found = text.strip(), 0, 0.0
     while at < len(given) or not given:
         part = _PART.match(given, at)

@@ -1,4 +1,5 @@
-"""The signals that ask a process to end. This module imports little, because all commands do."""
+"""Lists the signals that ask a process to exit. Every command loads this module, so it has few
+imports."""
 
 from __future__ import annotations
 

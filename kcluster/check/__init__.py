@@ -8,7 +8,7 @@ What the processes do, compared after every event of a simulation
                     the rules of share groups: what is committed, and what leaders deliver
     streams_groups  the rules of streams groups, in their committed records
     partition       what is known about one partition
-    seen            the data that these checks get about logs and replicas
+    observations    the data that these checks get about logs and replicas
 
 What clients sent and received
     anomalies       lost, duplicated and reordered records, under the names that Jepsen gives them

@@ -1,13 +1,13 @@
 """Finds anomalies in the history of clients.
 
     lost-write            a record was acknowledged (acks=all), and a replica does not hold it
-    duplicate             a value of an idempotent producer stands at two offsets
-    reordering            two acknowledged values of one producer stand in the wrong order
+    duplicate             a value of an idempotent producer is stored at two offsets
+    reordering            two acknowledged values of one producer are in the wrong order
     inconsistent-offsets  acknowledgements, polls and logs give one offset two different values
     phantom-write         a record was refused, and is in the log
     foreign-write         the log holds a value that no producer sent
     nonmonotonic-poll     a consumer got an offset at or below one that it had got before
-    poll-skip             a consumer got two records, but not one that stands between them
+    poll-skip             a consumer got two records, but not one that lies between them
     diverged-logs         replicas hold different records at the end
 
 A compacted partition may lack a record when a later record has the same key. Its replicas are
@@ -85,10 +85,11 @@ def find(history: History) -> Anomalies:
 
 
 def _known_offsets(history: History) -> dict[TopicPartition, list[int]]:
-    """The offsets of the records that every consumer must have been able to read.
+    """Return the offsets of the records that every consumer must have been able to read.
 
     Every replica holds these records at the end. Offsets below an attempted deletion are left out,
-    even if the deletion did not happen everywhere: a consumer may have been sent past them."""
+    even if the deletion did not happen everywhere: a consumer may have been sent past them.
+    """
     known = {}
     for tp, by_broker in history.logs.items():
         held = [{offset for offset, _ in log} for log in by_broker.values()]

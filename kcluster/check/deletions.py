@@ -1,9 +1,9 @@
 """Checks INV-20: a log start offset moves only past records that may be deleted, and the segments
 below it are then deleted.
 
-    ask, may_age, may_outgrow     note a DeleteRecords request, or a retention setting
-    start_moved                   checks a log start offset that is higher than any before
-    looked                        checks that no replica keeps a segment below its log start offset
+    allow_*                       record a DeleteRecords request, or a retention setting
+    check_log_start               checks a log start offset that is higher than any before
+    check_old_segments            checks that no replica keeps a segment below its log start offset
 
 Kafka's rules: no record at or above the high watermark is deleted. A segment may be deleted when
 its largest timestamp is older than `retention.ms`, and the oldest segment when the rest has at
@@ -24,8 +24,8 @@ from kcluster.core.cluster_clock import REAL_TIME, ClusterClock
 
 NEVER = 1 << 62
 ANY_SIZE = NEVER - 1
-"""The size of a authenticate which a write failed. Retention had counted bytes that were then
-removed, so its real size says nothing."""
+"""Stands for the size of a log in which a write failed. Retention had counted bytes that were then
+removed, so the real size says nothing."""
 DELETED_RECORDS = "INV-20"
 
 SegmentFile = tuple[TopicPartition, bytes, int]
@@ -73,8 +73,11 @@ class Deletions:
     # --- checks ---------------------------------------------------------------------------
 
     def looked(self, broker: int, kept: Set[SegmentFile]) -> None:
-        """A broker has begun a retention check. `kept` are the segments below a log start offset
-        that it still has. Those that it already had at its last check must be deleted by now."""
+        """Check, when a broker begins a retention check, that it has deleted its old segments.
+
+        `kept` are the segments below a log start offset that it still has. Those that it already
+        had at its last check must be deleted by now.
+        """
         stayed = kept & self._kept.get(broker, frozenset())
         require(
             not stayed, DELETED_RECORDS, "no replica keeps a segment below its log start offset",
@@ -83,7 +86,8 @@ class Deletions:
         self._kept[broker] = kept
 
     def ended(self, broker: int) -> None:
-        """The broker's process has ended. The first check of the next one compares nothing."""
+        """Forget the broker's segments, so that the first check after its restart compares
+        nothing."""
         self._kept.pop(broker, None)
 
     def start(self, topic_id: bytes, partition: int) -> int:

@@ -46,7 +46,7 @@ class _Created:
 
 @dataclass(slots=True)
 class Elections:
-    """What the checks of the controller's decisions have to remember."""
+    """Checks the controller's elections and ISR changes, and keeps the state needed for that."""
 
     sound: dict[int, Container[Key]] = field(default_factory=dict)
     """By broker, the replicas that had lost no acknowledged records when it last registered."""
@@ -83,8 +83,8 @@ class Elections:
     def proposed(self, tp: TopicPartition, id: int, broker_epoch: int, incarnation: int) -> None:
         """Check that a leader proposes the incarnation of broker `id` whose position it knows.
 
-        `broker_epoch` stands in the proposal, and `incarnation` is the one whose log position the
-        leader has compared."""
+        `broker_epoch` is the one in the proposal, and `incarnation` is the one whose log position
+        the leader has compared."""
         meant = self.incarnations.get((id, broker_epoch))
         require(
             meant in (None, incarnation), "INV-10",

@@ -98,7 +98,8 @@ class GroupHistory:
         partitions: Sequence[TopicPartition],
         asked: int | None = None,
     ) -> None:
-        """`asked` is the moment of the request. It is only needed when groups may be deleted."""
+        """Record that a response assigned `partitions` to a member. `asked` is the moment of the
+        request, which is only needed when groups may be deleted."""
         responded = self.moment()
         owner = Owner(member, responded if asked is None else asked, responded)
         for tp in partitions:
@@ -190,7 +191,7 @@ def _stale(place: GroupPartition, commits: Sequence[Committed]) -> Iterator[tupl
 
 
 def _may_be_told(read: Read, commits: Sequence[Committed]) -> bool:
-    """Whether OffsetFetch may have returned this offset, or that there is none."""
+    """Whether OffsetFetch was allowed to return this offset, or to return no offset."""
     if read.offset == NEVER:
         return not _acknowledged_before(read, commits)
     return any(True for _ in _possible_commits(read, commits))
@@ -215,7 +216,8 @@ def _acknowledged_before(read: Read, commits: Sequence[Committed]) -> list[Commi
 
 
 def _learn(read: Read, commits: Sequence[Committed]) -> None:
-    """A commit that OffsetFetch returned was accepted, even when its own reply was lost."""
+    """Mark a commit as acknowledged if OffsetFetch returned it, even when its own response was
+    lost."""
     accepted = [
         commit
         for commit in commits
@@ -226,7 +228,8 @@ def _learn(read: Read, commits: Sequence[Committed]) -> None:
 
 
 def _rank(commit: Committed) -> tuple[int, int]:
-    """Sorts commits in the order in which a group coordinator can accept them."""
+    """Return the key that sorts commits in the order in which a group coordinator can accept
+    them."""
     return commit.generation, commit.asked
 
 

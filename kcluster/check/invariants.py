@@ -44,7 +44,8 @@ Read = Callable[[int, int], Iterable[BatchSeen]]
 
 
 class Ledger:
-    """Knows the committed records of all partitions, and checks every report against them."""
+    """Keeps the committed records of all partitions, and checks replicas, the controller and
+    responses against them."""
 
     def __init__(self) -> None:
         self.partitions: dict[tuple[bytes, int], PartitionTruth] = {}
@@ -116,8 +117,8 @@ class Ledger:
         self._candidates(truth)
 
     def leader_failed(self, last: ReplicaSeen, read: Read) -> None:
-        """The log of a leader has failed, in a turn in which it may have raised its high watermark
-        to that of `last`. Its ISR at that time is not known."""
+        """Record what a leader committed in the turn in which its log failed. It may have raised
+        its high watermark to that of `last`. Its ISR at that time is not known."""
         truth = self.partition(last.topic_id, last.tp)
         if last.high_watermark > truth.committed_end:
             self._commit(truth, truth.replicas[last.broker], last, read)
@@ -206,7 +207,7 @@ class Ledger:
             self._commit(truth, known, now, read)
 
     def _positions(self, truth: PartitionTruth, leader: ReplicaSeen) -> None:
-        """Check INV-4: a leader never takes a follower to hold more than it does."""
+        """Check INV-4: a leader never assumes that a follower holds more than it does."""
         for position in leader.positions:
             follower = truth.replicas.get(position.broker)
             if (

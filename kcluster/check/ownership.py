@@ -5,7 +5,7 @@
                    accepted a heartbeat of another member that claims the partition
 
 A member holds a partition from the reply that assigns it until the member revokes it, leaves or
-ends. A fenced member may not know yet that it has lost its partitions, so it is no anomaly that it
+exits. A fenced member may not know yet that it has lost its partitions, so it is no anomaly that it
 still reads them. The anomaly takes three heartbeats, one after another: the holder's, which is
 accepted; another member's, whose reply assigns the partition; and the holder's again, which claims
 the partition and is accepted.

@@ -24,7 +24,7 @@ class ReplicaTruth:
 
 @dataclass(slots=True)
 class PartitionTruth:
-    """What the checks know about a partition."""
+    """A partition's committed batches, leaders and replicas, as the invariant checks track them."""
 
     tp: TopicPartition
     committed: list[BatchSeen] = field(default_factory=list)

@@ -48,7 +48,8 @@ def batch_committed(known: LastSequences, batch: BatchSeen, where: str) -> None:
 def _marker_committed(
     known: LastSequences, before: tuple[int, int, int] | None, batch: BatchSeen, where: str
 ) -> None:
-    """A marker may raise the epoch of its producer, which then begins with sequence 0."""
+    """Check the producer epoch of a committed transaction marker. A marker may raise the epoch, and
+    the producer then begins with sequence 0."""
     epoch, last, _ = before or (-1, -1, -1)
     require(
         batch.producer_epoch >= epoch, "TXN-9", "no marker is of an earlier producer epoch",
@@ -59,7 +60,8 @@ def _marker_committed(
 
 
 def producers_of(batches: Iterable[BatchHeader]) -> dict[int, ProducerSeen]:
-    """The state of each producer, by id, that follows from these batches. They are in order."""
+    """Return the state of each producer, by id, that follows from `batches`, which are in log
+    order."""
     found: dict[int, ProducerSeen] = {}
     for batch in batches:
         if batch.producer_id < 0:

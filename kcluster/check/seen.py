@@ -14,8 +14,8 @@ from kcluster.wire.records.markers import Marker
 
 
 class InvariantViolated(AssertionError):
-    """`rule` is the id of an invariant or a replication rule in docs/internals/invariants.md, or
-    the name of an anomaly."""
+    """Raised when a check fails. `rule` is the id of an invariant or a replication rule in
+    docs/internals/invariants.md, or the name of an anomaly."""
 
     def __init__(self, rule: str, name: str, detail: str) -> None:
         super().__init__(f"{rule} ({name}): {detail}")
@@ -69,7 +69,7 @@ class BatchSeen(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class ReplicaSeen:
-    """The state of a replica after a turn."""
+    """The state of a replica after its broker has handled one round of events (a turn)."""
 
     broker: int
     incarnation: int

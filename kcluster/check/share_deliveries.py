@@ -52,8 +52,8 @@ class Session:
     """The moment at which the last confirmed opening was sent."""
 
     def open(self, connection: int, asked: int, moment: int) -> None:
-        """An opening has got a response. It replaces those that got a response before it was
-        sent."""
+        """Record the response to a request that opens a session. The new session replaces those
+        whose response came before this request was sent."""
         self.connections = {id: at for id, at in self.connections.items() if at > asked}
         self.connections[connection] = moment
         self.opened = asked
@@ -73,7 +73,8 @@ class Session:
             self.locks.clear()
 
     def was_not_found(self) -> None:
-        """The broker says that it does not have the session."""
+        """Check that the session may have ended, when the broker responds that it does not have
+        it."""
         require(
             self.opened <= self.disturbed, "SHR-9", "a session ends only with its own connection",
             f"the session of {self.member} is gone",
@@ -81,7 +82,8 @@ class Session:
 
 
 class Deliveries:
-    """The locks of one share-partition."""
+    """Tracks the acquisition locks of one share-partition, and checks each delivery against
+    them."""
 
     def __init__(self, state: ShareState) -> None:
         self.state = state
@@ -93,7 +95,7 @@ class Deliveries:
         return [lock for lock in found if lock is not None and lock.session is session]
 
     def acknowledging(self, session: Session, offsets: range, kind: int) -> None:
-        """A member sends an acknowledgement."""
+        """Record that a member sends an acknowledgement for `offsets`."""
         life = self.state.life
         if life is not None and kind == AcknowledgeType.ACCEPT:
             life.accepted.update(offsets)
@@ -108,8 +110,8 @@ class Deliveries:
     def acknowledged(
         self, session: Session, offsets: range, kind: int, asked: int, times_ms: tuple[int, int]
     ) -> None:
-        """The leader confirms it. `times_ms` says when the request was sent, and when its response
-        came."""
+        """Record that the leader has confirmed an acknowledgement. `times_ms` says when the request
+        was sent, and when its response came."""
         if kind in (AcknowledgeType.ACCEPT, AcknowledgeType.REJECT):
             self.state.finished(offsets, asked)
         elif kind == AcknowledgeType.RENEW:
@@ -123,8 +125,8 @@ class Deliveries:
         self, session: Session, counts: Mapping[int, int], epoch: int, asked: int, moment: int,
         now_ms: int,
     ) -> None:  # fmt: skip
-        """The leader of `epoch` responds to a fetch that was sent at the moment `asked`. `counts`
-        has the delivery count of each acquired offset."""
+        """Check the records that the leader of `epoch` delivers in response to a fetch that was
+        sent at the moment `asked`. `counts` has the delivery count of each acquired offset."""
         state = self.state
         locks, lives = self._locks.setdefault(epoch, {}), state.lives_since(asked)
         state.require(bool(lives), "SHR-8", "records are delivered, but the state is deleted")

@@ -53,8 +53,11 @@ class Terms:
 
 @dataclass(slots=True)
 class Life:
+    """The state of a share-partition from its creation or reset until the next reset or its
+    deletion."""
+
     snapshot: ShareSnapshotValue
-    """The newest one."""
+    """The newest committed snapshot."""
     began: int
     first_start: int
     """The start offset with which the state was created or reset."""
@@ -72,12 +75,12 @@ class Life:
     rejected: set[int] = field(default_factory=set)
 
     def rule_of_final(self, offset: int) -> str:
-        """The rule that is broken when this final record comes back."""
+        """Return the id of the rule that is violated if this final record is delivered again."""
         return "SHR-2" if offset in self.accepted else "SHR-5"
 
 
 class ShareState(msgspec.Struct, eq=False):
-    """What is known about one share-partition."""
+    """The committed states of one share-partition, with the checks of each change."""
 
     key: ShareKey
     terms: Terms
@@ -111,7 +114,7 @@ class ShareState(msgspec.Struct, eq=False):
         return self._deletions.start(self.key.topic_id, self.key.partition)
 
     def may_be_final(self, life: Life, offset: int) -> bool:
-        """Whether a leader may have a reason to take the record for final."""
+        """Whether a leader may have a reason to treat the record as acknowledged or archived."""
         return (
             offset in life.rejected
             or life.deliveries[offset] >= self.terms.delivery_limit
@@ -123,7 +126,8 @@ class ShareState(msgspec.Struct, eq=False):
         return offset in life.accepted or offset < self.log_start or self._is_void(offset)
 
     def _is_void(self, offset: int) -> bool:
-        """Whether the offset may have no record for members."""
+        """Whether the offset may hold no record that members can receive, such as a marker or a
+        compacted record."""
         batch, compacted = self.log.at(offset), self.log.compacted
         if batch is None:
             return False
@@ -206,7 +210,8 @@ class ShareState(msgspec.Struct, eq=False):
     # --- confirmations --------------------------------------------------------------------
 
     def finished(self, offsets: range, asked: int) -> None:
-        """A leader has confirmed that these records are accepted or rejected."""
+        """Check that records are committed as final when a leader has confirmed that they are
+        accepted or rejected."""
         life = self.life
         if life is not None and life.began < asked:
             for offset in offsets:
@@ -216,8 +221,8 @@ class ShareState(msgspec.Struct, eq=False):
                 )  # fmt: skip
 
     def was_reset(self, start: int | None, asked: int) -> None:
-        """An administrator is told that the state was reset to `start`, or deleted if that is
-        None."""
+        """Check that a confirmed reset to `start` is committed. If `start` is None, check a
+        deletion."""
         lives = self.lives_since(asked)
         if start is None:
             is_done = not lives or lives[0].began > asked or lives[0].ended != NEVER
@@ -226,7 +231,8 @@ class ShareState(msgspec.Struct, eq=False):
         self.require(is_done, "SHR-8", "a reset or deletion is confirmed, but not committed")
 
     def unfinished(self) -> str:
-        """Why not every committed record is final yet (SHR-4, SHR-11); empty when they are."""
+        """Describe how far the group is behind if not every committed record is final yet (SHR-4,
+        SHR-11). Otherwise return an empty string."""
         life, end = self.life, self.log.committed_end
         start = life.snapshot.start_offset if life is not None else NO_START
         return f"{self.key.group} is at {start} of {end} in {self.log.tp}" if start < end else ""

@@ -63,7 +63,7 @@ class GroupState(NamedTuple):
 
 
 class StreamsGroupTruth:
-    """The committed states of one group."""
+    """Keeps every committed state of one streams group, and checks it."""
 
     def __init__(self, group: str) -> None:
         self.group = group
@@ -120,8 +120,12 @@ class StreamsGroupTruth:
         self.require(not twice, "STR-6", twice, "in", state)
 
     def _check_standbys(self, before: GroupState, state: GroupState) -> None:
-        """A member has room if its active tasks, and the standby tasks whose state it has, are
-        fewer than an even share of all tasks."""
+        """Check STR-5: a standby task stays with the member that has its state, if that member has
+        room.
+
+        A member has room if its active tasks, and the standby tasks whose state it has, are fewer
+        than an even share of all tasks.
+        """
         members = state.members
         had = dict.fromkeys(members, Roles().both)
         had |= {id: its.target.both for id, its in before.members.items()}

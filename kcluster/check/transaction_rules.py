@@ -4,8 +4,8 @@
     CoordinatedTransactions   what the transaction coordinators have stored in
                               `__transaction_state`, and whether the logs of all partitions agree
                               with it
-    Aborted                   which batches a consumer with read_committed skips
-    Owners                    which producer got which epoch
+    AbortedFilter             which batches a consumer with read_committed skips
+    EpochOwners               which producer got which epoch
 
 `invariants.Ledger` reports each batch when it is committed. A coordinator acts only on committed
 records: a producer writes when its partition is in the transaction, markers are sent when the
@@ -61,7 +61,7 @@ class LogTransactions:
     """The highest epoch of a coordinator in the markers of each producer."""
 
     def left(self, start: int) -> dict[int, int]:
-        """{producer id: first offset} of the open transactions that have records from offset
+        """Return {producer id: first offset} of the open transactions that have records from offset
         `start` on. Of other transactions, a log that begins there need not know anything."""
         found = {id: [at for at in offsets if at >= start] for id, offsets in self._offsets.items()}
         return {id: offsets[0] for id, offsets in found.items() if offsets}
@@ -89,8 +89,8 @@ class LogTransactions:
         return []
 
     def read(self, batch: BatchSeen, aborted: Aborted, where: str, *, is_empty: bool) -> None:
-        """Check the next batch of a response to a consumer with read_committed. `is_empty`:
-        compaction has removed all its records."""
+        """Check the next batch of a response to a consumer with read_committed. `is_empty` says
+        that compaction has removed all its records."""
         open = self.left(aborted.log_start_offset)
         require(
             batch.last_offset < min(open.values(), default=NEVER), "TXN-3",
@@ -151,7 +151,8 @@ class Aborted:
 
 
 def aborted_of(response: PartitionData) -> Aborted:
-    """There are none if the consumer has asked for all records."""
+    """Return the filter for the aborted transactions of a Fetch response. It lists none if the
+    consumer reads uncommitted records too."""
     aborted = response.aborted_transactions or ()
     return Aborted(
         ((each.producer_id, each.first_offset) for each in aborted), response.log_start_offset
@@ -207,7 +208,8 @@ class CoordinatedTransactions:
             self._stored(record)
 
     def _stored(self, record: RecordSeen) -> None:
-        """Check a record against the one before of the same id."""
+        """Check a record of `__transaction_state` against the previous one of its transactional
+        id."""
         id = decode_key(record.key or b"")
         assert id is not None
         old = self.ids.get(id)

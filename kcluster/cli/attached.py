@@ -5,7 +5,8 @@
     <- {"exit_code":0,"stdout":"...","stderr":"..."}
 
 The commands run in this process, one after the other, so that none has to import anything twice.
-Their standard streams are replaced as descriptors, so that no child process can disturb the lines.
+Their standard streams are replaced as descriptors, so that no child process can write into the
+responses.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ from kcluster.supervisor_client.find import recorded_cluster
 
 LINE_BYTES_MAX: Final = 1 << 20
 LINES_AHEAD_MAX: Final = 16
-"""How many lines are read before their turn."""
+"""The maximum number of input lines that are read ahead of the running command."""
 OUTPUT_BYTES_MAX: Final = 16 << 20
 
 LAST_COMMAND_S: Final = 2
@@ -44,8 +45,8 @@ _roots: dict[str, Any] = {}
 
 
 def serve(name: str, *, is_shared: bool = False) -> None:
-    """Print the first line, and run commands until the input ends or a signal comes. Processes that
-    share a cluster take turns, because each resets it."""
+    """Print the cluster's description as JSON, then run commands until the input ends or a signal
+    arrives. Processes that share a cluster use it one at a time, because each resets it."""
     directory, file = recorded_cluster(name)
     environment = client_settings(directory, file, None).environment | {"KCLUSTER_CLUSTER": name}
     os.environ["KCLUSTER_CLUSTER"] = name
@@ -69,17 +70,18 @@ def serve(name: str, *, is_shared: bool = False) -> None:
 class _Session:
     def __init__(self) -> None:
         self.lines: queue.Queue[bytes | None] = queue.Queue(LINES_AHEAD_MAX)
-        """None follows the last line."""
+        """The lines that were read from standard input. None follows the last line."""
         self.done = 0
         self.is_interrupted = self.is_over = self._has_ended = False
 
     def interrupt(self, *_: object) -> None:
-        """After the end of the input, a signal ends only the command that runs."""
+        """Handle a signal. After the end of the input, it interrupts only the running command."""
         self.is_interrupted = not self._has_ended
         raise KeyboardInterrupt
 
     def read(self, descriptor: int) -> None:
-        """A thread runs this, so that it sees the end of the input while a command waits."""
+        """Put the input lines into the queue, and after the last one interrupt commands that take
+        too long. This runs in a thread, to see the end of the input while a command waits."""
         with suppress(OSError), os.fdopen(descriptor, "rb") as stream:
             while line := stream.readline(LINE_BYTES_MAX + 1):
                 self.lines.put(line)

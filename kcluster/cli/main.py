@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 def main() -> None:
     """Run the command line of this process, and exit with its exit code.
 
-    The process ends with `os._exit`, because a regular shutdown of the interpreter takes longer
+    The process exits with `os._exit`, because a regular shutdown of the interpreter takes longer
     than most commands. Only the standard streams are still open then, and they are flushed here.
     """
     gc.disable()  # imports create no garbage, so that collections would only cost time
@@ -90,7 +90,7 @@ def run(arguments: list[str], roots: dict[str, Any] | None = None) -> int:
         output.error(problem)
         return getattr(problem, "exit_code", 1)
     except BrokenPipeError:
-        # The program that reads our output has ended, as in `kcluster consume orders | head`.
+        # The program that reads our output has exited, as in `kcluster consume orders | head`.
         sys.stderr.close()
         return 1
     except OSError as problem:
@@ -199,7 +199,7 @@ def _defaults(root: Any, command: str, arguments: list[str]) -> dict[str, Any]:
 
 
 def _usage(context: Any) -> str:
-    """The usage line of the command in which the error occurred."""
+    """Return the usage line of the command in which the error occurred."""
     if context is None:
         return ""
     pieces = context.command.collect_usage_pieces(context)

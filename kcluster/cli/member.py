@@ -1,7 +1,7 @@
 """Runs `kcluster consume` in a worker process, as a member of a group that the TUI has started.
 
-The member ends when its worker is stopped, and therefore also when the TUI is killed. By its client
-id, the TUI finds it among the members of the group.
+The member exits when its worker is stopped, and therefore also when the TUI is killed. By its
+client id, the TUI finds it among the members of the group.
 """
 
 from __future__ import annotations
@@ -22,12 +22,13 @@ LEAVE_S = 5.0
 
 
 def consume(task: tuple[str, list[str]], _: object, interrupts: Interrupts) -> None:
-    """`task` has the client id, and the arguments of the command."""
+    """Run `kcluster consume` until the worker is stopped. `task` has the client id and the
+    arguments of the command."""
     driver.CLIENT_ID, arguments = task
     with interrupts() as stopped:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)  # until the command has joined the group
         threading.Thread(target=_terminate_after, args=(stopped,), daemon=True).start()
-        # With --debug, the command raises its errors, but for those of the parser.
+        # With --debug, the command raises its errors, except for those of the parser.
         if run(["consume", *arguments, "--debug"]) == EXIT_USAGE:
             raise InvalidInput(f"kcluster consume does not accept {shlex.join(arguments)}")
 

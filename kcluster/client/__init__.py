@@ -22,8 +22,8 @@ docs/guides/python-client.md. The files:
     admin_calls, share_calls                  the one for asyncio
     consumer_session                          the state machines of one consumer
     transactions                              the transactions of both kinds of producers
-    arguments                                 checks and converts the arguments of public methods
-    positions, trimming                       positions as users type them, and deleting old records
+    arguments                                 validates and converts the arguments of public methods
+    positions, trimming                       parses positions; deletes old records
     resetting                                 moves the committed offsets of a group
     read_only                                 refuses requests that would change a read-only cluster
     generated/                                the methods and coroutines that wait

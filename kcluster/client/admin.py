@@ -24,8 +24,8 @@ GROUPS_MS: Final = 10_000
 """Timeout of commands that describe groups: how long a group may be without a coordinator."""
 
 QUOTA_MS: Final = 600_000
-"""How long an operation of a command may wait for a quota (KIP-599). A quota of 1 partition in a
-second asks for about this time after a topic with 600 partitions."""
+"""How long an operation of a command may wait for a quota (KIP-599). With a quota of 1 partition
+per second, creating a topic with 600 partitions causes a wait of about this length."""
 
 FOR_COMMANDS: Final = Timeouts(quota_ms=QUOTA_MS)
 
@@ -62,7 +62,7 @@ class Admin(AdminMethods):
     def ask(self, request: Message, broker: int | None = None, version: int | None = None) -> Any:
         """Send a request of Kafka's protocol, and return the response. `broker`: None for any.
 
-        The response may have any error. `operations.settled` repeats a request after retriable
+        The response may have any error. `operations.send_with_retries` retries after retriable
         ones."""
         return self.do(ops.answered(ANY if broker is None else broker, request, version))
 
@@ -72,7 +72,7 @@ class Admin(AdminMethods):
 
 
 class _ReadOnlyAdmin(Admin):
-    """The client of a read-only `Target`."""
+    """The Admin for a read-only `Target`. It refuses requests that would change the cluster."""
 
     _is_read_only = True
 

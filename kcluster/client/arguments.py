@@ -39,10 +39,10 @@ class _WrongType(Exception):
 
 
 class _Kind(NamedTuple):
-    """What one type annotation accepts."""
+    """Checks and converts the values of one type annotation."""
 
     words: str
-    """How error messages name it."""
+    """The name of the accepted type in error messages."""
     convert: Callable[[Any], Any]
     """Returns a value, converted if necessary. Raises _WrongType if it is not accepted."""
     plain: frozenset[type] = frozenset()
@@ -82,7 +82,7 @@ def _bytes(value: Any) -> bytes:
 
 
 def _setting(value: Any) -> str:
-    """The value of a config: text, a number, or a bool, which becomes `true` or `false`."""
+    """Convert a string, a number or a bool to a config value. A bool becomes `true` or `false`."""
     if isinstance(value, bool):
         return str(value).lower()
     if isinstance(value, str | int | float) and not isinstance(value, enum.Enum):
@@ -105,7 +105,8 @@ def _place(value: Any) -> Any:
 
 
 def _code(codes: type[enum.IntEnum], value: Any) -> Any:
-    """A member of this enum, or its number. A member of another enum is refused."""
+    """Convert a member of this enum, or its number, to the member. Members of other enums are
+    refused."""
     if type(value) in (int, codes) and value in list(codes):
         return codes(value)
     raise _WrongType
@@ -140,7 +141,7 @@ def _either(kinds: list[_Kind], value: Any) -> Any:
 
 
 def _pair(items: list[_Kind], value: Any) -> tuple[Any, ...]:
-    """A tuple with one kind for each position, such as a header."""
+    """Convert a tuple, such as a header, with one converter for each position."""
     if not isinstance(value, tuple | list) or len(value) != len(items):
         raise _WrongType
     return tuple([item.take(each) for item, each in zip(items, value, strict=True)])
@@ -152,8 +153,8 @@ def _table(key: _Kind, item: _Kind, value: Any) -> dict[Any, Any]:
 
 
 def _several(item: _Kind, kept: tuple[type, ...], value: Any) -> Any:
-    """Any iterable of one kind. A single value is taken as a list of one. An iterable whose type is
-    not in `kept` becomes a list."""
+    """Convert each item of an iterable. A single value is treated as a list of one. An iterable
+    whose type is not in `kept` becomes a list."""
     if type(value) in item.plain:
         return [value]
     if isinstance(value, str | bytes | Mapping) or not isinstance(value, Iterable):
@@ -171,17 +172,19 @@ def _several(item: _Kind, kept: tuple[type, ...], value: Any) -> Any:
 
 
 def _headers(item: _Kind, value: Any) -> Any:
-    """A list of pairs, or a dict."""
+    """Convert record headers, given as a list of pairs or as a dict."""
     return _several(item, (list, tuple), value.items() if isinstance(value, Mapping) else value)
 
 
 def _lists(item: _Kind, value: Any) -> list[Any]:
-    """A list of lists. A flat list is refused, because it could mean one list or several."""
+    """Convert a list of lists. A flat list is refused, because it could mean one list or
+    several."""
     return [item.take(_instance(Iterable, each)) for each in _instance(Iterable, value)]
 
 
 def _struct(struct: type, fields: Arguments, value: Any) -> Any:
-    """A struct whose constructor checks nothing. Raises ArgumentError for a wrong field."""
+    """Check and convert the fields of a struct, because its constructor does not. Raises
+    ArgumentError for a wrong field."""
     return struct(**fields.taken((), asdict(_instance(struct, value)))[1])
 
 
@@ -193,7 +196,7 @@ def _kind_of(hint: Any) -> _Kind:
         fields = Arguments(hint, hint.__name__, has_self=False)
         return _Kind(hint.__name__, partial(_struct, hint, fields))
     if origin in (Union, types.UnionType):
-        # For `bytes | str`, leave out `str`: `_bytes` encodes text.
+        # For `bytes | str`, leave out `str`: `_to_bytes` encodes strings.
         kinds = [_kind_of(each) for each in args if each is not str or bytes not in args]
         plain = frozenset[type]().union(*(kind.plain for kind in kinds))
         # Lists and dicts come last, or "or None" would seem to be about their items.
@@ -224,10 +227,11 @@ def _kind_of(hint: Any) -> _Kind:
 
 
 class Arguments:
-    """The parameters of a function without `self`, and the types that they accept."""
+    """Checks and converts the arguments of one function (without `self`), based on its
+    annotations."""
 
     def __init__(self, function: Callable[..., Any], name: str, *, has_self: bool) -> None:
-        """`name`: the name of the function in error messages."""
+        """`name` is the name of the function in error messages."""
         self.name = name
         self._function = function
         self._has_self = has_self
@@ -240,7 +244,7 @@ class Arguments:
     def taken(
         self, args: tuple[Any, ...], given: dict[str, Any]
     ) -> tuple[tuple[Any, ...], dict[str, Any]]:
-        """The positional and the keyword arguments of a call, converted. Raises ArgumentError."""
+        """Return the converted positional and keyword arguments of a call. Raises ArgumentError."""
         if not self._kinds:
             self._read()
         if given and not given.keys() <= self._kinds.keys():
@@ -259,7 +263,7 @@ class Arguments:
         return taken, {name: self._take(name, value) for name, value in given.items()}
 
     def _take(self, name: str, value: Any) -> Any:
-        """The value for the parameter `name`, converted. Raises ArgumentError."""
+        """Convert the value of the parameter `name`. Raises ArgumentError."""
         kind = self._kinds.get(name)
         if kind is None:
             raise ArgumentError(
@@ -277,8 +281,8 @@ class Arguments:
             ) from None
 
     def _read(self) -> None:
-        """Several threads may do this at the same time, so the attributes are only set at the end,
-        with the same values by each."""
+        """Build a converter for each parameter. Several threads may do this at the same time, so
+        the attributes are only set at the end, and all threads set the same values."""
         kinds: dict[str, _Kind] = {}
         positional: list[str] = []
         hints = get_type_hints(self._function)
@@ -298,7 +302,7 @@ class Arguments:
 
 
 def checked(method: F) -> F:
-    """Decorates a method, so that its arguments are checked and converted before it runs."""
+    """Decorate a method, so that its arguments are checked and converted before it runs."""
     name = method.__name__
     # Several classes may inherit one constructor, and its errors name the class that was called.
     arguments_of = functools.cache(partial(Arguments, method, has_self=True))

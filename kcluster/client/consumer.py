@@ -41,8 +41,8 @@ class Consumer(ConsumerMethods):
     - After the process was stopped for longer than its session, `poll` first asks whether it is
       still a member, because other members may have read the fetched records already.
     - `on_assigned` is not called when a rebalance leaves the member without a partition.
-    - The commit for revoked partitions holds up a rebalance for at most 5 s, so that the group goes
-      on while its coordinator is away. Some records may then come twice.
+    - The commit for revoked partitions holds up a rebalance for at most 5 s, so that the group
+      continues while its coordinator is unreachable. Some records may then come twice.
     - `close` has no options (KIP-1092). A static member stays until its session ends, and any other
       member leaves."""
 

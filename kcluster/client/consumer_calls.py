@@ -1,7 +1,7 @@
 """The constructor and the methods that Consumer and AsyncConsumer share.
 
-Those that wait are generators; see `running.py`. The others use the state machine in the context
-`_using`, because another thread may run it.
+Methods that wait are generators; see `runners/runner.py`. The others use the state machine inside
+`_lock_core`, because another thread may run it.
 """
 
 from __future__ import annotations
@@ -126,7 +126,8 @@ class ConsumerCalls(Runner):
                 self._core.reader.assign(topic, None, start, self._now_ms())
 
     def _using(self) -> AbstractContextManager[Any]:
-        """The context of each method that uses the state machine and does not wait."""
+        """Return the context manager in which a method that does not wait may use the state
+        machine."""
         return self._lock
 
     # --- partitions and positions
@@ -277,7 +278,7 @@ class ConsumerCalls(Runner):
 
     @uninterrupted
     def take_events(self) -> list[Assigned | Revoked]:
-        """The partitions that the group assigned and revoked since the last call."""
+        """Return the assignments and revocations of partitions since the last call."""
         group = self._core.group
         with self._using():
             if group is not None:
@@ -360,20 +361,21 @@ class ConsumerCalls(Runner):
             yield CALLBACKS
 
     def _give_back_poll(self, taken: list[ConsumerRecord]) -> None:
-        """The program has not got these records, so the next `poll` returns them."""
+        """Put back the records of an interrupted `poll`, so that the next `poll` returns them."""
         with self._lock:
             (self._core.group or self._core.reader).give_back(taken)
 
     @uninterrupted
     def _give_back_rest(self) -> None:
-        """Take back the records that a loop has not reached, so that they are neither skipped nor
-        committed. The loop may have been left; if not, it polls again."""
+        """Put back the records that a `for` loop over the consumer has not reached, so that they
+        are neither skipped nor committed. If the loop is still running, it polls again."""
         rest, self._rest = list(self._rest), ()
         self._give_back_poll(rest)
 
     def _leave_unprocessed(self) -> None:
-        """An exception ends the `with` block, so `close` must not commit what the program was
-        processing: the current record of a loop, or else the records of the last `poll`."""
+        """Keep `close` from committing the records that the program was processing when an
+        exception left the `with` block: the current record of a loop, or else the records of the
+        last `poll`."""
         if self._rest:
             self._rest = self._looped[-len(list(self._rest)) - 1 :]
         else:
@@ -420,8 +422,8 @@ class ConsumerCalls(Runner):
         )
 
     def _prepare_offsets(self, aborted_s: float) -> Waiting[None]:
-        """Make sure that a transaction can commit the offsets of this consumer. `aborted_s`: when
-        the last transaction of its producer was aborted."""
+        """Make sure that a transaction can commit the offsets of this consumer. `aborted_s` is the
+        time at which the last transaction of its producer was aborted."""
         self._group_id()
         self._give_back_rest()
         group, taken_s = self._core.group, self._taken_s
@@ -456,7 +458,7 @@ class ConsumerCalls(Runner):
             )
 
     def _offsets_committed(self, offsets: dict[TopicPartition, int]) -> None:
-        """A transaction has committed these offsets."""
+        """Record that a transaction has committed these offsets."""
         self._taken_s = None
         self._core.settled(offsets)
 

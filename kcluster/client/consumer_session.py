@@ -1,4 +1,4 @@
-"""The state machines of one consumer, which share their requests and leaders."""
+"""Combines the state machines of one consumer, which share their requests and leader metadata."""
 
 from __future__ import annotations
 
@@ -20,7 +20,8 @@ from kcluster.errors import ApiError, ArgumentError, InvalidInput
 
 
 def member_settings(protocol: str, settings: MembershipSettings | None) -> MembershipSettings:
-    """The settings with this group protocol. Raises UsageError for an unknown one."""
+    """Return the membership settings with this group protocol. Raises UsageError for an unknown
+    one."""
     if protocol not in (CLASSIC, CONSUMER):
         raise InvalidInput(
             f"group_protocol cannot be {protocol!r}", f"it must be {CLASSIC} or {CONSUMER}",
@@ -31,12 +32,12 @@ def member_settings(protocol: str, settings: MembershipSettings | None) -> Membe
 
 
 def new_member_id() -> str:
-    """A random UUID, written as Kafka writes it."""
+    """Return a random UUID in Kafka's format (URL-safe base64)."""
     return base64.urlsafe_b64encode(uuid.uuid4().bytes).rstrip(b"=").decode()
 
 
 def subscription(topics: str | re.Pattern[str] | Iterable[str]) -> list[str] | re.Pattern[str]:
-    """The argument `topics` of a consumer, as a list of names or as a pattern."""
+    """Convert a consumer's argument `topics` to a list of names or a pattern."""
     if not isinstance(topics, re.Pattern):
         return [topics] if isinstance(topics, str) else list(topics)
     if not isinstance(topics.pattern, str):
@@ -84,8 +85,8 @@ class ConsumerSession:
     def problem(self) -> ApiError | None:
         """The error that `poll` has to raise, if any.
 
-        The error of a group stays, since its member has left it. Each error of a topic or partition
-        is returned once."""
+        An error of the group is permanent, because the member has left the group. Each error of a
+        topic or partition is returned once."""
         if self.group is not None and self.group.problem is not None:
             return self.group.problem
         return self.reader.problems.pop(0)[1] if self.reader.problems else None
@@ -103,8 +104,8 @@ class ConsumerSession:
         )
 
     def unsettled(self) -> dict[TopicPartition, int]:
-        """The next offset of each partition from which `poll` has returned records since the last
-        commit of a transaction."""
+        """Return the next offset of each partition from which `poll` has returned records since the
+        last commit of a transaction."""
         return {
             tp: offset
             for tp, offset in self.reader.next_offsets().items()
@@ -112,7 +113,7 @@ class ConsumerSession:
         }
 
     def settled(self, offsets: dict[TopicPartition, int]) -> None:
-        """A transaction has committed these offsets."""
+        """Record that a transaction has committed these offsets."""
         self.reader.begin_at(offsets)
         if self.group is not None:
             self.group.committed_elsewhere(offsets)

@@ -1,8 +1,8 @@
-"""Reads positions in topics as users type them, on the command line and in the TUI.
+"""Parses positions in topics as users type them, on the command line and in the TUI.
 
     start   end   1200   -100   @12:00   @2026-01-31T12:00   @-5m
 
-A time without a date is one of today.
+A time without a date refers to today.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ _CLOCK: Final = re.compile(r"\d\d:\d\d")
 
 
 def position(text: str, example: str = "kcluster consume TOPIC --from start") -> From:
-    """Read a position: start, end, an offset, -100 (100 records before the end), or @time.
-    UsageError otherwise, which suggests `example`."""
+    """Parse a position in a partition: start, end, an offset, -100 (100 records before the end), or
+    @time. Any other text raises UsageError, which suggests `example`."""
     if text.lower() in ("start", "earliest", "beginning"):
         return From(Place.START)
     if text.lower() in ("end", "latest"):
@@ -36,7 +36,7 @@ def position(text: str, example: str = "kcluster consume TOPIC --from start") ->
 
 
 def _time_ms(text: str, example: str) -> int:
-    """Read a time: ms since 1970, a date, a time of today, or `-5m` for 5 minutes ago. Returns ms
+    """Parse a time: ms since 1970, a date, a time of today, or `-5m` for 5 minutes ago. Returns ms
     since 1970."""
     if text.isdecimal():
         return int(text)

@@ -10,8 +10,8 @@ The state machine is in `kcluster/client_core/producer.py`.
 Any number of threads can share a producer. A background thread sends what is due while the program
 does something else. See `runners/threads.py`.
 
-After a fork, the producer of the child process begins anew with an empty buffer, and that of the
-parent goes on. One with a transactional id cannot be used in the child.
+After a fork, the producer of the child process restarts with an empty buffer, and that of the
+parent continues. One with a transactional id cannot be used in the child.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from kcluster.client.consumer import Consumer
 
 SENDS_PER_STEP: Final = 500
-"""`send` serves the sockets once in this number of calls."""
+"""`send` does network I/O once in this number of calls."""
 
 
 class Producer(ProducerMethods):
@@ -57,10 +57,10 @@ class Producer(ProducerMethods):
       that a program can start while brokers are paused. `Consumer` and `Admin` do the same."""
 
     _since_step = 0
-    """How many records were sent since `send` or `poll` last served the sockets."""
+    """How many records were sent since `send` or `poll` last did network I/O."""
 
     def _on_created(self, call: Callable[[str], None]) -> None:
-        """Have this function called with the name of each topic that this producer creates."""
+        """Register a callback that gets the name of each topic that this producer creates."""
         self._core.exchange.on_created = call
 
     def _open(self, transport: Transport) -> None:

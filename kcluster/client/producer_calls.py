@@ -1,6 +1,6 @@
-"""What Producer and AsyncProducer share: their arguments and most of their methods.
+"""The constructor and the methods that Producer and AsyncProducer share.
 
-Those that wait are generators; see `running.py`.
+Methods that wait are generators; see `runners/runner.py`.
 """
 
 from __future__ import annotations
@@ -41,14 +41,14 @@ ACKS: Final = {"all": -1, "-1": -1, "1": 1, "0": 0}
 
 
 def _acks(acks: int | str) -> int:
-    """Kafka's number for the argument `acks`. Raises UsageError for an unknown one."""
+    """Return Kafka's number for the argument `acks`. Raises UsageError for an unknown one."""
     if str(acks) not in ACKS:
         raise InvalidInput(f"acks cannot be {acks!r}", "it must be all, 1 or 0", 'acks="all"')
     return ACKS[str(acks)]
 
 
 def _codec(compression: str | Compression) -> Compression:
-    """The codec for the argument `compression`. Raises UsageError for an unknown name."""
+    """Return the codec for the argument `compression`. Raises UsageError for an unknown name."""
     if not isinstance(compression, str):
         return compression
     known = {codec.name.lower(): codec for codec in Compression}
@@ -70,7 +70,7 @@ def _record(
     timestamp_ms: int | None,
     on_delivery: Callable[[Delivery], None] | None,
 ) -> None:
-    """The arguments of `send`, from which `SEND` reads their names and types."""
+    """Declare the parameters of `send`, so that `SEND` can read their names and types."""
 
 
 SEND: Final = Arguments(_record, "send", has_self=False)
@@ -147,8 +147,8 @@ class ProducerCalls(Runner):
         """Held by the thread that calls callbacks."""
 
     def _call_back(self) -> None:
-        """Call the callbacks of records with a result, in one thread at a time, so that the program
-        gets the results in their order."""
+        """Run the pending delivery callbacks, in one thread at a time, so that the program gets the
+        results in order."""
         core = self._core
         while core.callbacks and self._calls_back.acquire(blocking=False):
             with self._lock:
@@ -164,7 +164,7 @@ class ProducerCalls(Runner):
 
     @uninterrupted
     def take(self) -> list[Delivered | Failed]:
-        """The batches that were acknowledged or failed since the last call, oldest first."""
+        """Return the batches that were acknowledged or failed since the last call, oldest first."""
         with self._lock:
             events, self._core.events = self._core.events, []
         return events

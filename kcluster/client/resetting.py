@@ -32,7 +32,7 @@ def new_offsets(
     committed: Mapping[TopicPartition, int | None],
     to: From | int,
 ) -> dict[TopicPartition, int]:
-    """The new offset of each partition, between the log start and the high watermark.
+    """Return the new offset of each partition, between the log start and the high watermark.
 
     `to` is a position, or by how many records to move the committed offsets forward. Partitions
     that do not exist any more are left out, and in the second case also those without a committed

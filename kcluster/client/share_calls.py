@@ -1,6 +1,6 @@
 """The constructor and the methods that ShareConsumer and AsyncShareConsumer share.
 
-Those that wait are generators; see `running.py`.
+Methods that wait are generators; see `runners/runner.py`.
 """
 
 from __future__ import annotations
@@ -124,7 +124,7 @@ class ShareCalls(Runner):
     # --- acknowledgements
 
     def accept(self, record: AcquiredRecord) -> None:
-        """Say that this record is processed. Like the other acknowledgements, this is sent with
+        """Acknowledge this record as processed. Like the other acknowledgements, this is sent with
         the next `poll` or `commit`, or after 100 ms."""
         self._acknowledge(record, AcknowledgeType.ACCEPT)
 
@@ -133,7 +133,7 @@ class ShareCalls(Runner):
         self._acknowledge(record, AcknowledgeType.RELEASE)
 
     def reject(self, record: AcquiredRecord) -> None:
-        """Say that this record cannot be processed. The group does not deliver it again."""
+        """Acknowledge this record as impossible to process. The group does not deliver it again."""
         self._acknowledge(record, AcknowledgeType.REJECT)
 
     def renew(self, record: AcquiredRecord) -> None:
@@ -204,7 +204,7 @@ class ShareCalls(Runner):
         return (yield from self._poll(Timeout(timeout_ms), limit))
 
     def _give_back_poll(self, taken: list[AcquiredRecord]) -> None:
-        """The program has not got these records, so the next `poll` returns them."""
+        """Put back the records of an interrupted `poll`, so that the next `poll` returns them."""
         with self._lock:
             self._core.give_back(taken)
 
@@ -234,7 +234,7 @@ class ShareCalls(Runner):
 
     @shielded
     def _next_in_loop(self) -> list[AcquiredRecord]:
-        """The loop has finished its record. Returns the next one, if one is buffered."""
+        """Finish the current record of a `for` loop, and return the next one if one is buffered."""
         try:
             with self._lock:
                 core = self._usable()
@@ -277,7 +277,8 @@ class ShareCalls(Runner):
         self._errors = errors
 
     def _leave(self, *, has_finished: bool) -> Waiting[None]:
-        """Close the state machine. `has_finished`: the program has processed the last records."""
+        """Close the state machine. `has_finished` says that the program has processed the last
+        records."""
         core = self._core
         if has_finished:
             self._finish_last()

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 ABORT_MS: Final = 5_000
 """How long a block that has raised an exception waits until its transaction is aborted. After that,
-the next calls of the producer go on with it."""
+the next calls of the producer complete the abort."""
 
 
 def begin(producer: ProducerCalls) -> Waiting[None]:
@@ -70,8 +70,8 @@ def initialize(producer: ProducerCalls) -> Waiting[None]:
 
 
 def send_offsets(producer: ProducerCalls, consumer: ConsumerCalls) -> Waiting[None]:
-    """Commit the offsets of a consumer with the open transaction. `ConsumerCalls._prepare_offsets`
-    must have run before."""
+    """Commit the offsets of a consumer with the open transaction. The consumer's
+    `_prepare_transaction_offsets` must have run before."""
     core, session = producer._core, consumer._core
     transactions = core.transactions
     if transactions is None:
@@ -95,8 +95,8 @@ def send_offsets(producer: ProducerCalls, consumer: ConsumerCalls) -> Waiting[No
 
 
 def end(producer: ProducerCalls, *, commits: bool) -> Waiting[None]:
-    """End the open transaction, if there is one. With `commits`, raises the error because of which
-    it was aborted."""
+    """Commit or abort the open transaction, if there is one. If a commit turns into an abort, raise
+    the error that caused it."""
     core = producer._core
     transactions = core.transactions
     if transactions is None or transactions.state is not State.OPEN:
@@ -143,7 +143,8 @@ class Transaction:
         return self
 
     def _give_back_enter(self, _: Transaction) -> None:
-        """The block does not run, so nothing else would end the transaction."""
+        """Abort the transaction after an interrupted `__enter__`. The `with` block does not run, so
+        nothing else would end it."""
         with self._producer._lock:
             next(end(self._producer, commits=False), None)
         self._producer._send_soon()

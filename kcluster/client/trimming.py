@@ -20,13 +20,14 @@ REASONS: Final = {
 """Why a partition was not trimmed, by the error code of its leader."""
 
 RESPONSE_MS: Final = 10_000
-"""How much longer than its replicas a deletion may take."""
+"""How much longer the client waits for a DeleteRecords response than the leader waits for its
+replicas."""
 
 
 def offsets_at(
     admin: Admin, partitions: Sequence[TopicPartition], position: From
 ) -> dict[TopicPartition, int]:
-    """The offset that a position stands for in each partition. It may be outside the log. Raises
+    """Look up the offset of a position in each partition. It may be outside the log. Raises
     ApiError when a leader does not respond."""
 
     def look_up(at: int) -> dict[TopicPartition, int]:

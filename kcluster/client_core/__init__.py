@@ -27,7 +27,7 @@ The consumers
     consumer            fetches the assigned partitions; `consumer_settings` has its settings
     assigned_partition  the position in one partition
     fetch_buffer        the records that were not returned yet, each batch as a `fetched_batch`
-    places              the records and positions that users see
+    consumer_types      the records and positions that users see
     topic_pattern       finds the topics that match a pattern
     fetch_requests      builds Fetch requests, and `list_offsets` ListOffsets requests
     group_consumer      a consumer whose partitions are assigned by its group; `offsets` commits
@@ -46,8 +46,8 @@ Admin
     member_operations, throttle_operations
                         operations on the subjects that they name
     batch_reader        operations that read record batches
-    repetition          decides whether an operation repeats a request
-    side_by_side        runs several operations at once
+    retry_policy        decides whether an operation retries a request
+    concurrent          runs several operations at once
     shared_requests     an admin core that joins the requests of many partitions (`partition_apis`)
 
 `kcluster.client` runs them over real connections, `kcluster.sim` in simulated clusters.

@@ -1,14 +1,14 @@
 """Runs the operations of the admin client.
 
-    operation --Ask--> AdminCore: exchange --response or None--> operation --return--> Running
+    operation --Ask--> AdminCore: exchange --response or None--> operation --return--> result
 
 An operation is a generator (see `operations.py`, `group_operations.py` and
 `transaction_operations.py`). It yields requests (`Ask`) and pauses (`Pause`), and returns its
 result. It repeats requests that fail for a reason that may be temporary, until the operation's
-deadline ends it with REQUEST_TIMED_OUT. Pauses for a quota put off the deadline, by at most
+deadline ends it with REQUEST_TIMED_OUT. Pauses for a quota extend the deadline, by at most
 `Timeouts.quota_ms` in all.
 
-An operation can also start others (`Start`) and wait for a `Future`; `side_by_side.py` builds on
+An operation can also start others (`Start`) and wait for a `Future`; `concurrent.py` builds on
 these two steps.
 """
 
@@ -28,7 +28,7 @@ from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataResponse
 
 ANY: Final = -(1 << 31)
-"""In place of a broker id: any broker. When one does not respond, the next request goes to
+"""The broker id that means any broker. When one does not respond, the next request goes to
 another."""
 
 OPERATION_MS: Final = 30_000
@@ -39,7 +39,7 @@ LOOKUPS: Final = (MetadataRequest, FindCoordinatorRequest)
 does not respond soon."""
 
 OPERATION: Final = "an operation"
-"""The subject in `Waits` for the pauses of all operations."""
+"""The key under which `RetryWaits` records the pauses of all operations."""
 
 T = TypeVar("T")
 
@@ -62,23 +62,23 @@ class Pause:
     """A pause before an operation repeats a request."""
 
     ms: int | None = None
-    """None for `Timeouts.backoff_ms`."""
+    """The length of the pause; None for `Timeouts.backoff_ms`."""
     why: str = ""
     """What the operation waits for, as a sentence."""
     is_for_quota: bool = False
-    """A broker has asked for this pause. If it would outlast the deadline, the operation times out
-    at once."""
+    """Whether a broker has asked for this pause. If it would outlast the deadline, the operation
+    times out at once."""
 
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """Another operation, which runs beside the one that starts it, with the same deadline."""
+    """A step that starts another operation, which runs concurrently with the same deadline."""
 
     operation: Operation[Any]
 
 
 class Stopped(KclusterError):
-    """An operation cannot go on, for a reason that is no error code of Kafka."""
+    """An operation cannot continue, for a reason that has no Kafka error code."""
 
     def __init__(self, text: str, hint: str = "") -> None:
         super().__init__(text)
@@ -95,6 +95,7 @@ class Future(Generic[T]):
     on_done: Callable[[], None] | None = None
 
     def end(self, result: T | None = None, error: BaseException | None = None) -> None:
+        """Complete the future with a result or an error, and call `on_done`."""
         self.is_done, self.result, self.error = True, result, error
         on_done, self.on_done = self.on_done, None
         if on_done is not None:
@@ -116,7 +117,7 @@ class Running(Future[T]):
     operation: Operation[T]
     deadline_ms: int | None
     quota_ms: int = 0
-    """By how much pauses for a quota can still put off the deadline."""
+    """How much more time pauses for a quota can add to the deadline."""
     responses: list[Any] = field(default_factory=list)
     missing: int = 0
     """How many responses of the current step have not arrived yet."""
@@ -126,7 +127,7 @@ class Running(Future[T]):
 
 class AdminCore:
     def __init__(self, exchange: Exchange, *, uses_second_connection: bool = False) -> None:
-        """`uses_second_connection`: send requests over the second connection to each broker,
+        """With `uses_second_connection`, requests go over the second connection to each broker,
         because a consumer that shares this exchange fetches over the first one."""
         self.exchange = exchange
         self._uses_second_connection = uses_second_connection
@@ -156,8 +157,8 @@ class AdminCore:
             self._end(running, None, None)
 
     def unsupported(self, outgoing: Outgoing, error: ApiError) -> None:
-        """For the driver: the broker does not support this request. The error takes the place of
-        the response, so it reaches only the operation that has sent the request."""
+        """Fail a request that the broker does not support. The error takes the place of the
+        response, so it reaches only the operation that has sent the request."""
         outcome: Any = error
         self.exchange.later(0, partial(self.exchange.arrived, outgoing.correlation, outcome))
 

@@ -32,7 +32,8 @@ class ReadEpochs:
         """(first offset, leader epoch), one for each change of the epoch."""
 
     def note(self, offset: int, epoch: int) -> None:
-        """The batch at this offset, after all that were noted before, has this leader epoch."""
+        """Record the leader epoch of the batch at this offset, which follows all batches recorded
+        so far."""
         if not self._begins or self._begins[-1][1] != epoch:
             self._begins.append((offset, epoch))
             del self._begins[:-EPOCHS_MAX]
@@ -42,7 +43,7 @@ class ReadEpochs:
         return next((epoch for first, epoch in reversed(self._begins) if first < offset), -1)
 
     def forget_from(self, offset: int) -> None:
-        """The log has other records from this offset on."""
+        """Forget the epochs from this offset on, because the log now has other records there."""
         self._begins = [(first, epoch) for first, epoch in self._begins if first < offset]
 
 
@@ -63,16 +64,16 @@ class AssignedPartition:
     the last stable offset with `read_committed`."""
     epochs: ReadEpochs = field(default_factory=ReadEpochs)
     generation: int = 0
-    """Rises with every seek. Responses to earlier requests are ignored."""
+    """A counter that increases with every seek. Responses to earlier requests are ignored."""
     is_paused: bool = False
-    """The program has paused it."""
+    """Whether the program has paused the partition."""
     is_withheld: bool = False
-    """The group has taken it away, and it is going to be removed."""
+    """Whether the group has revoked the partition, which is going to be removed."""
     is_unreadable: bool = False
-    """It was reported in `problems`, and is not fetched until the next seek. `position` is the
-    first offset that was not returned."""
+    """Whether an error of the partition was reported in `problems`. It is then not fetched until
+    the next seek, and `position` is the first offset that was not returned."""
     is_asking: bool = False
-    """A ListOffsets request is in flight."""
+    """Whether a ListOffsets request is in flight."""
     waits_until_ms: int = 0
     batches: deque[FetchedBatch] = field(default_factory=deque)
     """The fetched records that have not been taken. Only `FetchBuffer` changes them."""
@@ -97,8 +98,8 @@ class AssignedPartition:
         return self.start.value if LATEST in self.lookup else LATEST
 
     def place(self) -> str:
-        """Set the position, if `lookup` has all that is needed. Returns the problem when the log
-        has no such position, and otherwise an empty text."""
+        """Set the position from `start`, once `lookup` has the offsets that are needed. Return an
+        error message if the log has no such position, and otherwise ""."""
         if LATEST not in self.lookup:
             return ""
         first, end = self.lookup[EARLIEST], self.lookup[LATEST]
@@ -131,7 +132,8 @@ class AssignedPartition:
         return ""
 
     def go_back(self, offset: int) -> None:
-        """The records from this offset on were dropped, and have to be fetched again."""
+        """Move the position back to this offset, because the fetched records from there on were
+        dropped."""
         if self.position < 0:
             # The position is being looked up, because the log no longer has it.
             self.start = From(Place.NEAREST, offset)
@@ -140,8 +142,8 @@ class AssignedPartition:
         self.epochs.forget_from(offset)
 
     def diverged(self, epoch: int, end_offset: int) -> None:
-        """The leader's log has `epoch`, which ends at `end_offset`, and then other records than
-        those that were read."""
+        """Move the position back after a truncation: in the leader's log, `epoch` ends at
+        `end_offset`, and the records after it differ from those that were read."""
         if self.position >= end_offset:
             self.position, self.last_epoch = end_offset, epoch
         else:

@@ -43,12 +43,14 @@ _GENERATION: Final = struct.Struct(">i")
 
 
 def user_data(assignor: str, generation: int) -> bytes | None:
-    """The user data in the subscription of a member whose last assignment is from `generation`."""
+    """Return the user data in the subscription of a member whose last assignment is from
+    `generation`."""
     return _GENERATION.pack(generation) if assignor == COOPERATIVE_STICKY else None
 
 
 def assign_ranges(members: Members, counts: Mapping[str, int]) -> Assignment:
-    """`counts`: the number of partitions of each topic that exists."""
+    """Give each member a range of the partitions of each topic, like Java's RangeAssignor. `counts`
+    has the number of partitions of each existing topic."""
     assignment: Assignment = {member: [] for member in members}
     for topic, readers in _readers(members).items():
         share, more = divmod(counts.get(topic, 0), len(readers))
@@ -61,9 +63,11 @@ def assign_ranges(members: Members, counts: Mapping[str, int]) -> Assignment:
 
 
 def assign_sticky(members: Members, counts: Mapping[str, int]) -> Assignment:
-    """Leaves out the partitions that have to move, because their owners must give them up first.
+    """Assign partitions evenly and with few moves (cooperative-sticky). Partitions that have to
+    move are left out, because their owners must give them up first.
 
-    `counts`: the number of partitions of each topic that exists."""
+    `counts` has the number of partitions of each existing topic.
+    """
     claimants = _claimants(members)
     wanted = _balanced(members, counts, claimants)
     return {
@@ -73,7 +77,7 @@ def assign_sticky(members: Members, counts: Mapping[str, int]) -> Assignment:
 
 
 def _readers(members: Members) -> dict[str, list[str]]:
-    """The members that subscribe to each topic, in their order. The topics are sorted."""
+    """Return the members that subscribe to each topic, in their order. The topics are sorted."""
     readers: dict[str, list[str]] = {}
     for member, subscription in members.items():
         for topic in set(subscription.topics):
@@ -82,8 +86,8 @@ def _readers(members: Members) -> dict[str, list[str]]:
 
 
 def _claimants(members: Members) -> dict[TopicPartition, set[str]]:
-    """The members that own each partition: those that claim it for the newest generation. There is
-    more than one only if something went wrong. Then all of them have to give it up."""
+    """Return the members that own each partition: those that claim it for the newest generation.
+    There is more than one only if something went wrong. Then all of them have to give it up."""
     claims: dict[TopicPartition, list[tuple[int, str]]] = {}
     for member, subscription in members.items():
         generation = _generation(subscription)
@@ -96,7 +100,7 @@ def _claimants(members: Members) -> dict[TopicPartition, set[str]]:
 
 
 def _generation(subscription: Subscription) -> int:
-    """The generation in which a member had the partitions that it claims."""
+    """Return the generation in which a member had the partitions that it claims."""
     data = subscription.user_data
     if subscription.generation >= 0 or data is None or len(data) < _GENERATION.size:
         return subscription.generation
@@ -127,7 +131,8 @@ def _balanced(
         return len(placed[member]), member
 
     def least_loaded(topic: str) -> str:
-        """Entries of members that have got partitions since are renewed when they reach the top."""
+        """Return the subscriber of this topic with the fewest partitions. Stale heap entries are
+        refreshed when they reach the top."""
         heap = heaps.get(readers[topic])
         if heap is None:
             heap = heaps[readers[topic]] = sorted(map(load, readers[topic]))

@@ -32,8 +32,7 @@ from kcluster.wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHand
 M = TypeVar("M", bound=Message)
 
 CORRELATION: Final = -1
-"""The correlation id of all requests of authentication. Those of other requests are not
-negative."""
+"""The correlation id of all authentication requests. Other requests never have a negative one."""
 CORRELATION_BYTES: Final = CORRELATION.to_bytes(4, "big", signed=True)
 
 _HEAD: Final = struct.Struct(">hhih")
@@ -41,13 +40,14 @@ _HEAD: Final = struct.Struct(">hhih")
 
 HANDSHAKE_VERSION: Final = 1
 AUTHENTICATE_VERSION: Final = 1
-"""Version 2 only has another encoding."""
+"""The highest SaslAuthenticate version that the client uses. Version 2 only has another
+encoding."""
 
 NO_SASL: Final = "nobody can authenticate at this port"
 
 
 class OtherMechanism(Refused):
-    """The broker does not have this mechanism, and closes the connection."""
+    """The broker does not support the client's SASL mechanism, and closes the connection."""
 
     def __init__(self, wanted: str, offered: list[str]) -> None:
         others = ", ".join(offered) or "no mechanism"
@@ -58,7 +58,7 @@ class OtherMechanism(Refused):
 
 class SaslExchange:
     def __init__(self, credentials: Credentials, nonce: str, client_id: str) -> None:
-        """`nonce`: random text, for each authentication another one."""
+        """`nonce` is a random string that must be new for each authentication."""
         self._credentials = credentials
         self._client_id = client_id.encode()
         self._tokens: Tokens = tokens(credentials, nonce)
@@ -72,13 +72,15 @@ class SaslExchange:
         return self._frame(ApiVersionsRequest(), 0)
 
     def begin_again(self) -> bytes:
-        """The first frame on a connection that is authenticated already."""
+        """Return the SaslHandshake request. It is the first frame when a connection authenticates
+        again."""
         return self._frame(
             SaslHandshakeRequest(mechanism=self._credentials.mechanism), HANDSHAKE_VERSION
         )
 
     def on_response(self, frame: bytes | memoryview) -> bytes | None:
-        """Take a response, without its length. Raises Refused, OtherMechanism or
+        """Handle a response frame (without its length), and return the next request, or None when
+        authentication is complete. Raises SaslRefused, UnsupportedMechanism or
         RemoteProtocolError."""
         if self._request is ApiVersionsRequest:
             versions = _read(ApiVersionsResponse, frame, 0)
@@ -117,8 +119,8 @@ class SaslExchange:
 
 
 def choose(offered: list[str], *, is_encrypted: bool) -> str:
-    """The mechanism for a user with a password; "" if there is none. PLAIN sends the password
-    itself, so it is only chosen when the connection is encrypted."""
+    """Choose one of the offered SASL mechanisms for a user with a password, or return "" if none
+    fits. PLAIN sends the password itself, so it is only chosen when the connection is encrypted."""
     wanted = [each for each in WITH_PASSWORD if each != PLAIN or is_encrypted]
     return next((each for each in wanted if each in offered), "")
 

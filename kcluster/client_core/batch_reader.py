@@ -31,7 +31,8 @@ __all__ = ["Batch", "BatchReader", "FetchPosition", "Fetched", "PartitionFetch",
 
 
 class PartitionFetch(NamedTuple):
-    """What `fetch` reads of one partition."""
+    """The arguments of `fetch` for one partition: the broker, the position and the isolation
+    level."""
 
     broker: int
     """The leader, or a follower if the brokers let consumers read from one (KIP-392)."""
@@ -50,14 +51,15 @@ class Fetched:
     error: ErrorCode = ErrorCode.NONE
     """The error of the response or of the partition; NETWORK_EXCEPTION without a response."""
     unreadable: ErrorCode = ErrorCode.NONE
-    """Why the bytes after `batches` cannot be read: OLD_FORMAT or CORRUPT_MESSAGE."""
+    """The error of the bytes after `batches`, if they cannot be read: OLD_FORMAT or
+    CORRUPT_MESSAGE."""
     last_stable_offset: int = -1
     has_diverged: bool = False
     """Whether the log lacks the batch that `FetchPosition.last_epoch` describes."""
 
     @staticmethod
     def of(data: PartitionData, offset: int) -> Fetched:
-        """Read one partition of the response to a Fetch from this offset."""
+        """Convert one partition of a Fetch response. `offset` is the offset that was requested."""
         batches, unreadable = batches_in(data)
         return Fetched(
             [batch for batch in batches if batch.header.last_offset >= offset],
@@ -71,7 +73,7 @@ class Fetched:
 def fetch(
     wanted: Sequence[PartitionFetch], timeout_ms: int | None = None
 ) -> Operation[list[Fetched]]:
-    """Fetch once from different partitions, without waiting for new records. Returns a result for
+    """Fetch once from several partitions, without waiting for new records. Returns a result for
     each, in their order. A partition gets no batches when others fill the response (KIP-74)."""
     requests: dict[tuple[int, bool], list[FetchPosition]] = {}
     for broker, position, is_committed in wanted:

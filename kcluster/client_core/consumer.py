@@ -7,8 +7,8 @@ the new leader is asked for the same offset. `seek` changes it, and drops the re
 fetched and not taken. A fetched batch may begin before the position; those records are skipped.
 
 A partition that cannot be read is reported once in `problems`. It is not fetched any more until
-`seek` is called for it, and the other partitions go on. (Kafka's Java client raises the same error
-in each `poll`, and returns no records, until the program calls `seek`.)
+`seek` is called for it, and the other partitions continue. (Kafka's Java client raises the same
+error in each `poll`, and returns no records, until the program calls `seek`.)
 
 A broker holds a Fetch until one of its partitions has records, and the next Fetch has to wait for
 that. So a Fetch that leaves out a partition which will soon be fetched again does not wait there.
@@ -80,10 +80,10 @@ class ConsumerCore:
         self._rests_until_ms: dict[int, int] = {}
         """When each broker can get the next Fetch that does not wait."""
         self._pump_at_ms: int | None = None
-        """When `pump` has to go through all partitions; 0 for at once. None: only after a response
+        """When `pump` has to check all partitions: 0 for at once, or None for only after a response
         or a call of the owner."""
         self._descriptions = 0
-        """`exchange.descriptions` when `pump` last went through all partitions."""
+        """The number of Metadata responses when `pump` last checked all partitions."""
         exchange.on_metadata = self.pump
 
     # --- called by the owner
@@ -114,8 +114,8 @@ class ConsumerCore:
         TopicPattern(self.exchange, pattern, listed).list_topics(now_ms)
 
     def start_of(self, tp: TopicPartition, start: From) -> From:
-        """Where to begin in this partition. A consumer that begins at the end of its topic reads
-        partitions that are created later from their start, so that it misses no record."""
+        """Return where to begin in this partition. A consumer that begins at the end of its topic
+        reads partitions that are created later from their start, so that it misses no record."""
         view = self.exchange.topics.get(tp.topic)
         is_newer = view is not None and view.is_newer(tp.partition)
         return From(Place.START) if start.place is Place.END and is_newer else start
@@ -144,7 +144,7 @@ class ConsumerCore:
         self._pump_at_ms = 0
 
     def _states(self, partitions: Iterable[TopicPartition]) -> list[AssignedPartition]:
-        """Those of these partitions that are assigned."""
+        """Return the states of those of these partitions that are assigned."""
         return [self._partitions[tp] for tp in partitions if tp in self._partitions]
 
     @property
@@ -156,7 +156,8 @@ class ConsumerCore:
         return self._partitions[tp].begin_offset
 
     def begin_at(self, offsets: Mapping[TopicPartition, int]) -> None:
-        """Set what `begin_offset` returns: all records before these offsets are processed."""
+        """Set the offsets that `begin_offset` returns. All records before them count as
+        processed."""
         for tp, offset in offsets.items():
             if tp in self._partitions:
                 self._partitions[tp].begin_offset = offset
@@ -174,8 +175,8 @@ class ConsumerCore:
         self._pump_at_ms = 0
 
     def set_paused(self, partitions: Iterable[TopicPartition], *, is_paused: bool) -> None:
-        """Records of paused partitions are neither fetched nor returned. Partitions that are not
-        assigned are ignored."""
+        """Pause or resume these partitions. Records of paused partitions are neither fetched nor
+        returned. Partitions that are not assigned are ignored."""
         for state in self._states(partitions):
             state.is_paused = is_paused
             self.buffer.update(state)
@@ -209,8 +210,8 @@ class ConsumerCore:
         return taken
 
     def give_back(self, taken: list[ConsumerRecord]) -> dict[TopicPartition, int]:
-        """Undo the last `take` for these records from its end, except in partitions that were
-        removed or moved since. Returns the next offset of each other partition."""
+        """Put back the last records of the last `take`, except in partitions that were removed or
+        moved since. Return the new next offset of each partition with such records."""
         records: dict[TopicPartition, list[Record]] = {}
         for each in taken:
             if each.tp in self.buffer.last_taken:
@@ -225,20 +226,21 @@ class ConsumerCore:
         return self.buffer.has_records
 
     def drained_position(self, tp: TopicPartition) -> int:
-        """The position of a partition whose fetched records have all been taken; otherwise -1."""
+        """Return the position of a partition if all its fetched records have been taken, otherwise
+        -1."""
         state = self._partitions.get(tp)
         return -1 if state is None or state.batches else state.position
 
     def next_offsets(self) -> dict[TopicPartition, int]:
-        """The next offset that `take` will return of each partition; -1 while it is not known. The
-        log may have no record at that offset."""
+        """Return the offset that `take` will return next for each partition, or -1 while it is not
+        known. The log may have no record at that offset."""
         return {
             tp: state.batches[0].next_offset if state.batches else state.position
             for tp, state in self._partitions.items()
         }
 
     def progress(self) -> dict[TopicPartition, Progress]:
-        """How far `take` has come in each partition in which reading has begun."""
+        """Return how far `take` has read in each partition in which reading has begun."""
         found = {}
         for tp, offset in self.next_offsets().items():
             state = self._partitions[tp]
@@ -327,7 +329,7 @@ class ConsumerCore:
 
     def _resolve(self, topic: str, now_ms: int) -> None:
         """Begin to read an assigned topic if its partitions are known, or report that it is
-        missing. Partitions that are read already begin anew."""
+        missing. Partitions that are read already start over."""
         (partitions, start), view = self._wanted[topic], self.exchange.topics[topic]
         if view.leaders:
             del self._wanted[topic]

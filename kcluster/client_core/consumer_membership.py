@@ -23,7 +23,7 @@ Heartbeats continue while partitions are given up. A member that the coordinator
 not know has lost its partitions, since other members may have them. It joins again. Joining fails
 permanently if the group uses the classic protocol and may not be upgraded.
 
-`generation` is the member epoch. It has the name that `Membership` and OffsetCommit use.
+`generation` is the member epoch. It has the name that `ClassicMembership` and OffsetCommit use.
 
 Sources: KIP-848, KIP-1082 (the member chooses its id).
 """
@@ -68,7 +68,7 @@ deleted, or has gone back to the classic protocol; Java's consumer does not join
 
 
 class ConsumerMembership(Member):
-    """A group member that uses the consumer protocol. It calls `_enter` only when it joins or
+    """A group member that uses the consumer protocol. It calls `_enter_state` only when it joins or
     leaves, so a heartbeat that is in flight during other changes of state still counts."""
 
     def __init__(
@@ -79,16 +79,17 @@ class ConsumerMembership(Member):
         settings: MembershipSettings | None = None,
         member_id: str = "",
     ) -> None:
-        """`member_id`: a unique id, which this member keeps when it joins again."""
+        """`member_id` is a unique id, which this member keeps when it joins again."""
         super().__init__(coordination, topics, owner, settings)
         self.member_id = member_id
         self.generation = JOINS
         self._assignment: Assignment | None = None
         """The last assignment of the coordinator; None once it has been carried out."""
         self._sends_all_fields = True
-        """The next heartbeat has all fields, because the coordinator may not know them."""
+        """Whether the next heartbeat must have all fields, because the coordinator may not know
+        them."""
         self._sends_owned = False
-        """The next heartbeat has the owned partitions, because they have changed."""
+        """Whether the next heartbeat must have the owned partitions, because they have changed."""
         self._heartbeat_ms = HEARTBEAT_MS
 
     # --- called by the owner
@@ -101,8 +102,8 @@ class ConsumerMembership(Member):
                 self._at_ms = now_ms
 
     def go_away(self, now_ms: int) -> None:
-        """Lose all partitions and leave the group until `come_back` is called. As in Java's client,
-        nobody waits for the response."""
+        """Lose all partitions and leave the group until `rejoin_if_away` is called. As in Java's
+        client, the member does not wait for the response."""
         if self._leaves or self.state in (State.OUT, State.AWAY):
             return
         is_unknown = self.generation == JOINS and not self._is_asking
@@ -112,7 +113,7 @@ class ConsumerMembership(Member):
         self._end_membership(State.AWAY, now_ms)
 
     def refused(self, code: ErrorCode, now_ms: int) -> None:
-        """A commit of this epoch was refused with this error."""
+        """Handle the error with which the coordinator refused a commit of the current epoch."""
         if code is ErrorCode.STALE_MEMBER_EPOCH:
             self._at_ms = now_ms  # The response to the next heartbeat has the new epoch.
         elif self.state in (State.STABLE, State.GIVING_UP):
@@ -194,7 +195,8 @@ class ConsumerMembership(Member):
             self._owner.assigned(added, now_ms)
 
     def _named(self, assignment: Assignment) -> tuple[set[TopicPartition], bool]:
-        """The assigned partitions of topics whose name is known, and whether these are all."""
+        """Return the assigned partitions of topics whose name is known, and whether these are
+        all."""
         by_id = {view.topic_id: name for name, view in self.exchange.topics.items()}
         found: set[TopicPartition] = set()
         for topic in assignment.topic_partitions:

@@ -14,7 +14,7 @@ ISOLATION_LEVELS: Final = {"read_uncommitted": 0, "read_committed": READ_COMMITT
 
 @dataclass(frozen=True, slots=True)
 class ConsumerSettings:
-    """How a consumer fetches. The names of Kafka's settings stand in brackets."""
+    """The fetch settings of a consumer. The names of Kafka's settings are in parentheses."""
 
     max_wait_ms: int = 500
     """How long a broker waits for `min_bytes` before it responds (`fetch.max.wait.ms`)."""
@@ -38,7 +38,8 @@ class ConsumerSettings:
 
 
 def consumer_settings(settings: ConsumerSettings | None, isolation_level: str) -> ConsumerSettings:
-    """These settings or the defaults, with this isolation level unless it is the default."""
+    """Return these settings or the defaults, with this isolation level unless it is the default
+    level."""
     settings = settings or ConsumerSettings()
     if isolation_level == "read_uncommitted":
         return settings
@@ -46,7 +47,7 @@ def consumer_settings(settings: ConsumerSettings | None, isolation_level: str) -
 
 
 def isolation_number(name: str) -> int:
-    """Kafka's number for this isolation level. Raises UsageError for an unknown name."""
+    """Return Kafka's number for this isolation level. Raises UsageError for an unknown name."""
     if name not in ISOLATION_LEVELS:
         raise InvalidInput(
             f"isolation_level cannot be {name!r}",

@@ -6,8 +6,8 @@ itself. Consumers use the second connection of the broker (`second_connection`),
 does not wait behind a Fetch.
 
 A coordinator that hangs keeps its connections, and may hold the response of a JoinGroup for minutes
-anyway. So the sender of such a request calls `check` from time to time: by then, the cluster may
-have another coordinator.
+anyway. So the sender of such a request calls `send_find_coordinator` from time to time: by then,
+the cluster may have another coordinator.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ from kcluster.wire.messages.find_coordinator import (
 
 FIND_COORDINATOR_VERSION: Final = 4
 GROUP, TRANSACTION = 0, 1
-"""Kafka's numbers for what a broker can coordinate."""
+"""The key types of FindCoordinator."""
 
 TOPICS: Final = {GROUP: "__consumer_offsets", TRANSACTION: "__transaction_state"}
-"""The leader of a partition of this topic is the coordinator."""
+"""The internal topic for each key type. The leaders of its partitions are the coordinators."""
 
 ELSEWHERE: Final = frozenset({ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_NOT_AVAILABLE})
 """Errors after which the coordinator is looked up again."""
@@ -43,12 +43,12 @@ class Coordination:
     def __init__(
         self, exchange: Exchange, key: str, kind: int = GROUP, *, has_fetches: bool = True
     ) -> None:
-        """`key`: the id of a group, or a transactional id. `has_fetches`: whether this client sends
-        Fetch requests, too."""
+        """`key` is a group id or a transactional id. `has_fetches` says whether this client also
+        sends Fetch requests."""
         self.exchange = exchange
         self.key = key
         self.name = f"group {key}" if kind == GROUP else f"transactional id {key}"
-        """What is coordinated, in words."""
+        """The group or the transactional id, as messages name it."""
         self.broker: int | None = None
         """Broker id of the coordinator; None while it is not known."""
         self.problem: ApiError | None = None
@@ -95,12 +95,14 @@ class Coordination:
         return second_connection(broker) if self._has_fetches else broker
 
     def refused(self, code: ErrorCode, now_ms: int) -> None:
-        """The coordinator has responded with this error. Look it up again if that may help."""
+        """Handle an error response of the coordinator: look the coordinator up again if that may
+        help."""
         if code in ELSEWHERE and self.broker is not None:
             self.lost(self.broker, now_ms)
 
     def lost(self, broker: int, now_ms: int) -> None:
-        """This broker is no longer the coordinator, or does not respond. Look it up again."""
+        """Look up the coordinator again, because this broker no longer is it or does not
+        respond."""
         if self.broker != broker:
             return
         self.broker = None

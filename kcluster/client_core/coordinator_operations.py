@@ -43,7 +43,7 @@ T = TypeVar("T")
 
 
 class Kind(NamedTuple):
-    """What a coordinator coordinates."""
+    """A type of coordinator: that of groups, or that of transactions."""
 
     key_type: int
     """The key type in FindCoordinator."""
@@ -56,11 +56,12 @@ GROUPS: Final = Kind(0, "group", OFFSETS_TOPIC)
 TRANSACTIONS: Final = Kind(1, "transactional id", TRANSACTIONS_TOPIC)
 
 Leaders = dict[TopicPartition, tuple[int, int]]
-"""(broker id, leader epoch) by partition"""
+"""The leader's broker id and the leader epoch of each partition."""
 
 
 def if_supported(operation: Operation[T]) -> Operation[T | None]:
-    """The result of an operation; None if a broker does not support one of its requests."""
+    """Run an operation and return its result, or None if a broker does not support one of its
+    requests."""
     try:
         return (yield from operation)
     except ApiError as error:
@@ -73,7 +74,8 @@ def if_supported(operation: Operation[T]) -> Operation[T | None]:
 
 
 def find_coordinator(kind: Kind, key: str) -> Operation[int]:
-    """The id of the broker that coordinates this group or transactional id. It need not exist."""
+    """Return the id of the broker that coordinates this group or transactional id, which need not
+    exist."""
     with Reason() as reason:
         while True:
             request = fc.FindCoordinatorRequest(
@@ -117,7 +119,7 @@ def at_coordinator(
 
 
 def in_parts(keys: Mapping[T, Sequence[str]]) -> list[tuple[T, list[str]]]:
-    """The items of `keys`, with each list cut into parts of at most KEYS_PER_REQUEST."""
+    """Return the items of `keys`, with each list split into chunks of at most KEYS_PER_REQUEST."""
     return [
         (receiver, list(all[at : at + KEYS_PER_REQUEST]))
         for receiver, all in keys.items()
@@ -126,7 +128,7 @@ def in_parts(keys: Mapping[T, Sequence[str]]) -> list[tuple[T, list[str]]]:
 
 
 def names_by_coordinator(listed: Iterable[GroupListing]) -> dict[int, list[str]]:
-    """The names of listed groups by the id of their coordinator. Each name occurs once."""
+    """Group the names of listed groups by the id of their coordinator. Each name occurs once."""
     names: dict[int, list[str]] = {}
     for listing in {listing.group: listing for listing in listed}.values():
         names.setdefault(listing.coordinator, []).append(listing.group)
@@ -134,7 +136,8 @@ def names_by_coordinator(listed: Iterable[GroupListing]) -> dict[int, list[str]]
 
 
 def by_coordinator(kind: Kind, keys: Sequence[str]) -> Operation[dict[int, list[str]]]:
-    """These groups or transactional ids by the id of their coordinator.
+    """Look up the coordinators of these groups or transactional ids, and group the keys by broker
+    id.
 
     Keys without a coordinator are left out. All are, if the broker cannot look up several keys with
     one request (KIP-699)."""
@@ -190,7 +193,8 @@ def at_all_coordinators(kind: Kind, request: Message) -> Operation[list[tuple[in
 
 
 def _coordinators(kind: Kind) -> Operation[tuple[Leaders, list[int]]]:
-    """The leaders of the internal topic, and the ids of the brokers that may be coordinators.
+    """Return the leaders of the internal topic, and the ids of the brokers that may be
+    coordinators.
 
     Without the topic, these are all brokers. Few users may describe it, and some cloud services
     hide it by saying that it does not exist."""

@@ -1,5 +1,7 @@
-"""Who a client is, and the names of the SASL mechanisms that it knows. `mechanisms` has their
-exchanges, and is imported when a client authenticates."""
+"""The credentials of a client, and the names of the SASL mechanisms that it supports.
+
+`mechanisms.py` implements them, and is only imported when a client authenticates.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,7 @@ MECHANISMS: Final = (*WITH_PASSWORD, OAUTHBEARER)
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """What a client proves to the broker."""
+    """The SASL mechanism of a client, with its user and password or its token."""
 
     mechanism: str
     user: str = ""

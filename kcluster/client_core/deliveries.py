@@ -1,6 +1,6 @@
 """The results of produced records, for each batch and for each record.
 
-    Delivery(batch, index)  --reads-->  Batch.outcome: None, Delivered or Failed
+    Delivery(batch, index)  --reads-->  ProducerBatch.outcome: None, Delivered or Failed
 
 Each record has one small object, its `Delivery`. Its offset is computed from that of the batch. A
 batch that a broker refuses as too large is replaced by two smaller ones, its `parts` (KIP-126).
@@ -31,8 +31,8 @@ class Delivered:
 
 @dataclass(slots=True)
 class Failed:
-    """A batch that was given up. Some codes leave open whether its records were written, such as
-    REQUEST_TIMED_OUT."""
+    """A batch that the producer could not deliver. Some codes leave open whether its records were
+    written, such as REQUEST_TIMED_OUT."""
 
     topic: str
     partition: int
@@ -69,7 +69,7 @@ class Batch:
         self.is_part = False
 
     def reopen(self) -> None:
-        """Take back the encoding, so that the batch can get other sequence numbers."""
+        """Decode the batch into a builder again, so that it can get other sequence numbers."""
         assert self.payload is not None
         self.builder = BatchBuilder()
         for record in read_records(self.payload):
@@ -151,13 +151,14 @@ class Delivery:
         return outcome.base_offset + index
 
     def _placed(self, batch: Batch, index: int) -> None:
-        """The record is now at position `index` of this batch."""
+        """Record that this record is now at position `index` of this batch."""
         self._batch, self._index = batch, index
 
     placed = _placed  # This name was released, although only the producer needs it.
 
     def _place(self) -> tuple[Delivered | Failed | None, int]:
-        """The outcome of the batch that has this record now, and the record's position in it."""
+        """Return the outcome of the batch that has this record now, and the record's position in
+        it."""
         batch, index = self._batch, self._index
         while batch is not None and batch.parts is not None:
             first, second = batch.parts

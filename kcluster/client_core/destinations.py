@@ -1,7 +1,7 @@
 """The topics and partitions that a producer writes to, with the records that wait for each.
 
-TopicState --partitions--> PartitionState --batches--> Batch
-          '--waiting--> Waiting: records that have no partition yet
+TopicState --partitions--> PartitionState --batches--> ProducerBatch
+          '--waiting--> UnroutedRecord: records that have no partition yet
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from kcluster.wire.records.batches import Header
 from kcluster.wire.records.compression import Compression
 
 SEQUENCE_MAX: Final = 0x7FFFFFFF
-"""The next sequence number after this one is 0."""
+"""The highest sequence number. The next one after it is 0."""
 
 
 @dataclass(slots=True)
@@ -42,7 +42,8 @@ class Waiting:
 class PartitionState:
     tp: TopicPartition
     batches: deque[Batch] = field(default_factory=deque)
-    """Oldest first; the last may still be open. Only the first can have sequence numbers."""
+    """The unacknowledged batches, oldest first. The last may still be open, and only the first can
+    have sequence numbers."""
     in_flight: bool = False
     waits_until_ms: int = 0
     waits_since_epoch: int = -1
@@ -101,7 +102,8 @@ class TopicState:
         return bool(self.waiting) or any(state.batches for state in self.partitions.values())
 
     def check_current(self) -> None:
-        """Metadata has arrived: leave the current partition if it has no leader."""
+        """Switch to another partition for records without a key, if new metadata shows that the
+        current one has no leader."""
         leaders = self.view.leaders
         known = leaders.get(self.current)
         if leaders and (known is None or known.broker_id == NO_LEADER):
@@ -109,10 +111,11 @@ class TopicState:
             self.move_on(self.current)
 
     def move_on(self, partition: int) -> None:
-        """The batch of this partition is closed, or it has no leader. If it is the current one,
-        take the next partition that has a leader and the fewest batches.
+        """If `partition` is the current one for records without a key, switch to the next one that
+        has a leader and the fewest batches. Call this when its batch is closed or it has no leader.
 
-        So a slow broker gets fewer records, as with Java's producer (KIP-794)."""
+        So a slow broker gets fewer records, as with Java's producer (KIP-794).
+        """
         if partition != self.current:
             return
         leaders, count = self.view.leaders, len(self.view.leaders)

@@ -1,5 +1,5 @@
-"""The requests of a client, and what Metadata says about the cluster. Producer, consumer and admin
-client all use it.
+"""Tracks the requests of a client, and caches the metadata of the cluster. Producer, consumer and
+admin client all use it.
 
     Exchange --outgoing--> driver: sends and receives --arrived | lost--> Exchange
 
@@ -72,7 +72,7 @@ TRANSIENT: Final = RETRIABLE - {ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.
 
 
 CLUSTER: Final = "the cluster"
-"""The subject in `Waits` of a client that waits for its first Metadata response."""
+"""The key under which `RetryWaits` records that a client waits for its first Metadata response."""
 
 
 class Exchange(PendingRequests):
@@ -105,8 +105,8 @@ class Exchange(PendingRequests):
         self._has_no_response = False
         """Whether the last Metadata request had no response."""
         self._incomplete_since_ms: int | None = None
-        """Since when Metadata lacks a topic, a leader or any response, by the newest such fault;
-        None if it lacks nothing."""
+        """Since when the metadata has lacked a topic, a leader or any response, counted from the
+        newest such gap. None if it is complete."""
         self.descriptions = 0
         """The number of Metadata responses so far."""
         self.cluster_id = ""
@@ -206,7 +206,8 @@ class Exchange(PendingRequests):
         )  # fmt: skip
 
     def any_broker(self) -> int:
-        """The broker for requests that any broker can handle. It stays the same until it fails."""
+        """Return the broker for requests that any broker can handle. It stays the same until it
+        fails."""
         return self.brokers[self._turn % len(self.brokers)]
 
     def all_brokers(self) -> list[int]:
@@ -226,7 +227,7 @@ class Exchange(PendingRequests):
         self._turn += 1
 
     def avoid(self, broker_id: int) -> None:
-        """Have `any_broker` return another one than this, which did not respond."""
+        """Make `any_broker` return another broker than this one, which did not respond."""
         if self.any_broker() == broker_of_connection(broker_id):
             self._turn += 1
 
@@ -256,8 +257,8 @@ class Exchange(PendingRequests):
         return since_ms is not None and now_ms - since_ms >= self.timeouts.topic_ms
 
     def newly_missing(self, topics: list[str], reported: set[str], now_ms: int) -> list[ApiError]:
-        """An error for each of these topics that cannot be read and is not in `reported`. This adds
-        them to `reported`, and removes the topics that exist."""
+        """Return an error for each of these topics that cannot be read and is not in `reported`.
+        This adds them to `reported`, and removes the topics that exist."""
         errors = []
         for topic in topics:
             view = self.topics.get(topic)
@@ -288,7 +289,8 @@ class Exchange(PendingRequests):
             self._describe(now_ms)
 
     def _describe(self, now_ms: int) -> None:
-        """Request Metadata. Without topics, it has the addresses of the brokers."""
+        """Send a Metadata request. Without topics, the response still has the addresses of the
+        brokers."""
         if self._refreshing:
             return
         self._refreshing = True
@@ -310,8 +312,8 @@ class Exchange(PendingRequests):
         )
 
     def _next_to_describe(self) -> list[int]:
-        """The brokers for the next Metadata request. After a failure, the first one is each broker
-        in turn, also those that the client was created with."""
+        """Return the brokers for the next Metadata request, in order. After a failure, the first
+        place rotates through all brokers, including the bootstrap brokers."""
         if not self._has_no_response:
             self._refresh_turn = self._turn % len(self.brokers)
             return self.all_brokers()
@@ -336,8 +338,8 @@ class Exchange(PendingRequests):
             self._refresh_at_ms = at_ms
 
     def learn_leader(self, tp: TopicPartition, leader: int, leader_epoch: int) -> bool:
-        """An error response named the leader of a partition. Returns True if this is a newer leader
-        than the one that was known."""
+        """Record the leader that an error response has named for a partition. Return True if it is
+        newer than the known one."""
         view = self.topics.get(tp.topic)
         known = view.leaders.get(tp.partition) if view is not None else None
         if known is None or leader == NO_LEADER or leader_epoch <= known.leader_epoch:
@@ -398,7 +400,7 @@ class Exchange(PendingRequests):
         self._give_up_old_leaders(now_ms)
         self._incomplete_since_ms = max(faults_ms, default=None)
         if self.topics.keys() - {topic.name for topic in response.topics}:
-            # Topics were added by `follow` after this request was sent.
+            # Topics were added by `track_topic` after this request was sent.
             self.refresh(now_ms)
         elif faults_ms:
             self.refresh_soon(now_ms)

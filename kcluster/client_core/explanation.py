@@ -1,7 +1,7 @@
 """Explains why a client waits, in sentences for its user.
 
-The driver calls `reason` from time to time. Only then does the client request what it needs for the
-explanation alone, such as a topic's `min.insync.replicas`.
+The driver calls `wait_reason` from time to time. Only then does the client request what it needs
+for the explanation alone, such as a topic's `min.insync.replicas`.
 """
 
 from __future__ import annotations
@@ -47,11 +47,12 @@ WORDS: Final = {
     ErrorCode.LEADER_NOT_AVAILABLE: "{} has no leaders yet",
     ErrorCode.COORDINATOR_LOAD_IN_PROGRESS: "the coordinator of {} is still loading its state",
 }  # fmt: skip
-"""Explanations for subjects other than partitions, by error code."""
+"""The explanation for each error code, when the client waits for something other than a
+partition."""
 
 
 class Explanation:
-    """Explains the waits of one client."""
+    """Explains why a client is waiting, in sentences for the log."""
 
     def __init__(self, exchange: Exchange) -> None:
         self._exchange = exchange
@@ -59,7 +60,8 @@ class Explanation:
         """`min.insync.replicas` by topic. None until the response arrives, 0 if that fails."""
 
     def reason(self, now_ms: int) -> str | None:
-        """Why this client has been waiting for longer than TOLD_AFTER_MS; None if it has not."""
+        """Return why this client has been waiting for longer than TOLD_AFTER_MS, or None if it has
+        not."""
         waiting = self._exchange.waits.longer_than(TOLD_AFTER_MS, now_ms)
         if waiting is not None:
             return self._explained(*waiting, now_ms)
@@ -155,7 +157,8 @@ class Explanation:
 
 
 def _wanted_ms(pending: Pending) -> int:
-    """How long the broker may wait on purpose before it responds: Fetch and ShareFetch say so."""
+    """Return how long the broker may hold this request on purpose. Only Fetch and ShareFetch allow
+    that."""
     return getattr(pending.request, "max_wait_ms", 0)
 
 

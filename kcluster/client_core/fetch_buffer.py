@@ -21,7 +21,7 @@ from kcluster.wire.records.search import Search
 
 
 class _GivenBack(FetchedBatch):
-    """Records that were taken, and have not reached the program."""
+    """Records that were put back into the buffer, because they never reached the program."""
 
     def __init__(self, records: list[Record]) -> None:
         self.problem, self.next_offset = "", records[0].offset
@@ -65,7 +65,7 @@ class FetchBuffer:
         )
 
     def fetch_bytes(self, brokers: int) -> int:
-        """How much to request from each of so many brokers."""
+        """Return how many bytes to request from each broker, given the number of brokers."""
         return min(self._settings.max_bytes, max(1, self._half_bytes // brokers))
 
     def add(self, state: AssignedPartition, batch: FetchedBatch) -> None:
@@ -75,13 +75,15 @@ class FetchBuffer:
         self.update(state)
 
     def give_back(self, state: AssignedPartition, records: list[Record]) -> None:
-        """The next `take` returns these records again, which were the last of their partition."""
+        """Put back the records last taken from this partition, so that the next `take` returns
+        them."""
         state.batches.appendleft(_GivenBack(records))
         state.buffered += len(records)
         self.update(state)
 
     def update(self, state: AssignedPartition) -> None:
-        """The partition was paused or resumed, or its batches have changed."""
+        """Update whether `take` can return records of this partition, after it was paused or
+        resumed or its batches changed."""
         if state.batches and not state.is_silent:
             self._ready[state.tp] = state
         else:

@@ -18,7 +18,8 @@ FETCH_VERSION: Final = 12
 """The last version that names topics. Later ones have topic ids in their place (KIP-516)."""
 
 MAGIC_AT: Final = 16
-"""Where the magic byte is, in a record batch and in a message of the older formats (KIP-98)."""
+"""The position of the magic byte, both in a record batch and in a message of the older formats
+(KIP-98)."""
 
 PARTITION_BYTES: Final = 1 << 20
 RESPONSE_BYTES: Final = 4 << 20

@@ -21,7 +21,8 @@ OLD_FORMAT_TEXT: Final = "an old message format; kcluster needs that of Kafka 0.
 
 
 class FetchedBatch:
-    """The records of a batch with offsets from `wanted` on; with a search, only its matches."""
+    """A fetched batch that is decoded on demand. It returns the records from the offset `wanted`
+    on, and with a search only those that match."""
 
     __slots__ = (
         "_first", "_parts", "_records", "_unread", "decoded_bytes", "encoded_bytes", "next_offset",
@@ -53,7 +54,7 @@ class FetchedBatch:
         return len(self._records) - self._first + self._unread
 
     def take(self, limit: int | None) -> list[Record]:
-        """The next records, at most `limit` and at most one part."""
+        """Return the next records: at most `limit`, and at most one decoded part of the batch."""
         self._load()
         first = self._first
         if limit is None or limit >= len(self._records) - first:

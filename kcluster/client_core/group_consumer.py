@@ -4,9 +4,10 @@
         ^                                                                                |
         '------- revoke: stop fetching, commit processed records <------- done ----------'
 
-Delivery is at least once. Only the offsets of records that the caller has marked with `done` are
-committed: every `commit_ms`, before a partition is given up, and at the end. Records that were
-taken and not marked are delivered again, to this member or to the next owner of the partition.
+Delivery is at least once. Only the offsets of records that the caller has marked with
+`mark_processed` are committed: every `commit_ms`, before a partition is given up, and at the end.
+Records that were taken and not marked are delivered again, to this member or to the next owner of
+the partition.
 
 A partition without a committed offset is read from `start`, and that position is committed at once.
 Otherwise, with `start` at the end, records that are written between two owners would be read by
@@ -18,7 +19,7 @@ shares a lock with it. Every attribute can have changed after that. The owner ma
 - With `asks_before_revoking`, a partition leaves `membership.owned` only after `revoke_now`, unless
   it is lost. So the program can process its records and commit their offsets for `rebalance_ms`.
 - `take` returns no record of a partition that is to be revoked, or was lost. This also holds after
-  the process stood still for longer than its session; see `Presence` in `member.py`.
+  the process was suspended for longer than its session; see `StallDetector` in `member.py`.
 - `events` has all changes in order, until the owner removes them. Each is added after it happened.
 """
 
@@ -41,7 +42,7 @@ from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError
 
 REVOKE_MS: Final = 5_000
-"""How long a partition that is given up is kept until its offsets are committed. After that, its
+"""How long a revoked partition is kept while its offsets are being committed. After that, its
 records since the last commit are delivered again."""
 
 TAKEN_RECORDS: Final = 500
@@ -49,7 +50,7 @@ TAKEN_RECORDS: Final = 500
 program that needs more than `rebalance_ms` for them leaves the group, and gets the same again."""
 
 GAPS_MS: Final = 100
-"""How often all partitions are checked for offsets without records; see `_pass_gaps`."""
+"""How often all partitions are checked for offsets without records; see `_skip_trailing_gaps`."""
 
 COMMITTING: Final = frozenset({State.STABLE, State.GIVING_UP})
 """The states in which the group accepts commits of this member."""
@@ -80,7 +81,7 @@ class _Revocation:
     """The latest time at which the partitions are given up."""
     then: Callable[[int], None]
     has_stopped: bool
-    """The partitions are no longer read. With `asks_before_revoking`, this is so only after
+    """Whether the partitions are no longer read. With `asks_before_revoking`, that is only so after
     `revoke_now` was called."""
 
 
@@ -97,7 +98,7 @@ class GroupConsumerCore:
         commit_ms: int = 1_000,
         member_id: str = "",
     ) -> None:
-        """`member_id`: a unique id, which only the consumer protocol needs."""
+        """`member_id` is a unique id, which only the consumer protocol needs."""
         self.exchange = exchange
         self.events: list[Assigned | Revoked] = []
         """Assigned and revoked partitions, oldest first. The caller removes the events."""
@@ -111,7 +112,7 @@ class GroupConsumerCore:
         if isinstance(topics, re.Pattern):
             self._pattern, topics = TopicPattern(exchange, topics, self._listed), []
         self._awaits_topics = False
-        """This member joins as soon as it knows which topics match its pattern."""
+        """Whether this member joins as soon as it knows which topics match its pattern."""
         self.membership: Membership | ConsumerMembership
         if membership is not None and membership.protocol == CONSUMER:
             self.membership = ConsumerMembership(
@@ -131,17 +132,18 @@ class GroupConsumerCore:
         """The offset of the last taken record, for partitions with taken records that are not
         marked as processed."""
         self._moved: set[TopicPartition] = set()
-        """Partitions whose offset the caller has given to `commit`, with no `done` since."""
+        """Partitions whose offset the caller has given to `commit`, with no `mark_processed`
+        since."""
         self.is_transactional = False
-        """Offsets are committed by the transactions of a producer. This object then commits only
-        the first position of partitions without a committed offset."""
+        """Whether offsets are committed by the transactions of a producer. This object then commits
+        only the first position of partitions without a committed offset."""
         self.taken_away: set[TopicPartition] = set()
         """Partitions that were given up or lost while taken records were not marked as processed.
         The caller removes them."""
         self._missing: set[str] = set()
         """Topics that do not exist, and were reported in `consumer.problems`."""
         self._descriptions = 0
-        """`exchange.descriptions` when `_missing` was brought up to date."""
+        """The number of Metadata responses when `_missing` was last updated."""
         self._revocation: _Revocation | None = None
         self._poll_by_ms: int | None = None
         """When this member leaves the group, unless the program polls before."""
@@ -160,7 +162,8 @@ class GroupConsumerCore:
             self._pattern.list_topics(now_ms)
 
     def polled(self, now_ms: int) -> None:
-        """The program polls: call this when a poll begins, and each time that it goes on waiting.
+        """Record that the program is polling. Call this when a poll begins, and before each of its
+        waits.
 
         Heartbeats do not show whether the program still works. So a member that was not polled for
         `rebalance_ms` leaves the group and loses its partitions, and joins again with this call."""
@@ -176,7 +179,7 @@ class GroupConsumerCore:
 
     def take(self, limit: int | None = None) -> list[ConsumerRecord]:
         """Return fetched records, at most `limit`. There are none while this member cannot be sure
-        that it still has its partitions, because the client stood still."""
+        that it still has its partitions, because the client was suspended."""
         if not self.membership.presence.is_sure:
             return []
         taken = self.consumer.take(TAKEN_RECORDS if limit is None else limit)
@@ -184,7 +187,7 @@ class GroupConsumerCore:
         return taken
 
     def give_back(self, taken: list[ConsumerRecord]) -> None:
-        """Undo the last `take` for these records from its end, so that they are not committed."""
+        """Put back the last records of the last `take`, so that they are not committed."""
         for tp, offset in self.consumer.give_back(taken).items():
             if tp in self._undone:
                 self._undone[tp] = offset - 1
@@ -208,7 +211,7 @@ class GroupConsumerCore:
         self.pump(now_ms)
 
     def committed_elsewhere(self, offsets: Mapping[TopicPartition, int]) -> None:
-        """A transaction has committed these offsets."""
+        """Record that a transaction has committed these offsets."""
         for tp, offset in offsets.items():
             if tp in self.membership.owned:
                 self.offsets.move(tp, offset)
@@ -344,7 +347,7 @@ class GroupConsumerCore:
     # --- steps
 
     def _listed(self, topics: list[str], now_ms: int) -> None:
-        """These topics match the pattern."""
+        """Subscribe to the topics that match the pattern now."""
         assert self._pattern is not None
         self.membership.subscribe(topics, now_ms)
         self._pattern.forget_deleted({tp.topic for tp in self.membership.owned})
@@ -356,7 +359,8 @@ class GroupConsumerCore:
         return self.membership.state in COMMITTING and self.coordination.is_known
 
     def _went_back(self, tp: TopicPartition) -> None:
-        """Records that are read from now on may have lower offsets than those that were taken."""
+        """Forget the progress in a partition, because records that are read from now on may have
+        lower offsets than those that were taken."""
         self._undone.pop(tp, None)
         self.offsets.rewind(tp)
 

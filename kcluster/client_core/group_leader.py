@@ -1,8 +1,8 @@
 """Assigns partitions to the members of a classic group. The member that leads the group does this.
 
 `begin` requests Metadata of all topics that any member subscribes to. Once `is_ready` returns True,
-`assign` distributes the partitions. Later, `has_news` returns True when the number of partitions
-has changed, and the leader then starts a rebalance.
+`assign` distributes the partitions. Later, `partition_counts_changed` returns True when the number
+of partitions has changed, and the leader then starts a rebalance.
 
 A static leader that comes back is told to keep the assignment of its group (KIP-814). It then waits
 for the same Metadata, so that it notices later changes, and assigns nothing.
@@ -80,7 +80,7 @@ class GroupLeader:
         ]
 
     def was_assigned(self, partitions: Iterable[TopicPartition]) -> None:
-        """This member has these partitions after an assignment that it skipped.
+        """Record the partitions that this member has after it skipped the assignment.
 
         If it is alone in its group, they show how many partitions there were at the last
         assignment. More were perhaps added since, or it comes back with more topics."""

@@ -67,8 +67,8 @@ OTHER_TYPE: Final = (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.ILLEGAL_GENERATION)
 """The errors of OffsetCommit for a share group: from version 9 on, and before it."""
 
 DESCRIBE_ATTEMPTS: Final = 3
-"""A group is taken as it is listed when its coordinator has denied so often that it exists, and has
-listed it again each time."""
+"""How often a coordinator may deny that a group exists while it still lists it. After that, the
+listing is used as the description."""
 
 Fetched = dict[TopicPartition, of.OffsetFetchResponsePartition | of.OffsetFetchResponsePartitions]
 """The committed offsets of a group with their metadata. A partition may have an error instead."""
@@ -106,8 +106,8 @@ def describe_group(group: str) -> Operation[r.Group]:
 
 
 def _listing(group: str, types: list[str]) -> Operation[tuple[r.GroupListing | None, int]]:
-    """The group as its coordinator lists it, and the id of the coordinator. `types` lets the broker
-    leave out groups of other types."""
+    """Return the group as its coordinator lists it, and the id of the coordinator. `types` lets the
+    broker leave out groups of other types."""
     request = ls.ListGroupsRequest(types_filter=types)
     response, broker = yield from at_coordinator(
         GROUPS, group, request, lambda each: each.error_code, is_read_only=True
@@ -151,7 +151,7 @@ def _wait_for(group: str) -> Pause:
 
 
 def _described(listed: r.GroupListing) -> Operation[r.Group | None]:
-    """The state and members of a listed group; None if it has moved, changed or gone since."""
+    """Describe one listed group. Return None if it has moved, changed or been deleted since."""
     if listed.type not in KNOWN_TYPES:
         return as_listed(listed)
     for _ in range(DESCRIBE_ATTEMPTS):
@@ -171,7 +171,8 @@ def _described(listed: r.GroupListing) -> Operation[r.Group | None]:
 
 
 def _describe(listed: Iterable[r.GroupListing]) -> Operation[list[Any]]:
-    """The parts for these groups in the responses that have arrived."""
+    """Send the describe requests for these groups, and return the group entries of the responses
+    that arrive."""
     names: dict[tuple[int, str], list[str]] = {}
     for each in listed:
         names.setdefault((each.coordinator, each.type), []).append(each.group)
@@ -183,8 +184,9 @@ def _describe(listed: Iterable[r.GroupListing]) -> Operation[list[Any]]:
 
 
 def describe_listed(listed: Iterable[r.GroupListing]) -> Operation[list[r.Group]]:
-    """The states and members of listed groups, with one request for many groups of a coordinator
-    and type. Groups that cannot be described, or have moved, changed or gone, are left out."""
+    """Return the states and members of listed groups, with one request for many groups of a
+    coordinator and type. Groups that cannot be described, or have moved, changed or gone, are left
+    out."""
     by_name = {each.group: each for each in listed if each.type in KNOWN_TYPES}
     parts = yield from if_supported(_describe(by_name.values()))
     if parts is None:
@@ -211,8 +213,9 @@ def _with_topics(found: list[r.Group]) -> Operation[list[r.Group]]:
 def committed_by_listed(
     listed: Iterable[r.GroupListing],
 ) -> Operation[dict[str, dict[TopicPartition, int]]]:
-    """The committed offsets of the groups of `fetch_listed`, except of those with an error in a
-    partition. `committed` raises that error."""
+    """Return the committed offsets of listed groups, by group name. Groups with an error in a
+    partition are left out (`committed` raises that error), and so are those that
+    `fetch_listed_offsets` leaves out."""
     return {
         name: {tp: each.committed_offset for tp, each in found.items()}
         for name, found in (yield from fetch_listed(listed)).items()
@@ -221,8 +224,8 @@ def committed_by_listed(
 
 
 def fetch_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Fetched]]:
-    """What listed groups have committed, by the group's name. Share groups are left out, and so are
-    groups with an error, such as those that have moved since."""
+    """Fetch the committed offsets of listed groups, by group name. Share groups are left out, and
+    so are groups with an error, such as those that have moved since."""
     names = names_by_coordinator(each for each in listed if each.type != SHARE)
     found = yield from if_supported(_fetch_together(names))
     return (yield from _fetch_singly(names)) if found is None else found
@@ -263,7 +266,8 @@ def _fetch_singly(names: Mapping[int, list[str]]) -> Operation[dict[str, Fetched
 
 
 def _partitions(group: of.OffsetFetchResponse | of.OffsetFetchResponseGroup) -> Fetched:
-    """The partitions with an offset or an error. One that does not exist has neither."""
+    """Return the partitions of an OffsetFetch response that have an offset or an error. A partition
+    that does not exist is left out."""
     return {
         tp: each
         for tp, each in partition_results(group.topics)
@@ -273,7 +277,7 @@ def _partitions(group: of.OffsetFetchResponse | of.OffsetFetchResponseGroup) -> 
 
 
 def starts_by_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Starts]]:
-    """The start offsets and the lag of those listed groups that are share groups."""
+    """Return the start offsets and the lag of those listed groups that are share groups."""
     wanted = [each for each in listed if each.type == SHARE]
     if not wanted:
         return {}
@@ -305,7 +309,8 @@ def committed(
 
 
 def fetch(group: str) -> Operation[Fetched]:
-    """What a group has committed. Raises ApiError for an error of the whole group."""
+    """Return the committed offsets of a group, with their metadata. Raises ApiError for an error of
+    the whole group."""
     code, found = yield from _fetch(group, None, require_stable=False)
     refuse(code, None, f"group {group}")
     return found
@@ -479,6 +484,6 @@ def delete_offsets(group: str, partitions: Iterable[TopicPartition]) -> Operatio
 
 
 def _first(response: oc.OffsetCommitResponse) -> int:
-    """The first error code. A coordinator that refuses the whole request gives every partition the
-    same one."""
+    """Return the first error code of an OffsetCommit response. A coordinator that refuses the whole
+    request gives every partition the same one."""
     return next((each.error_code for topic in response.topics for each in topic.partitions), 0)

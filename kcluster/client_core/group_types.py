@@ -26,7 +26,7 @@ MEMBER_TYPES: Final = {0: CLASSIC, 1: CONSUMER}
 
 
 def listings(broker: int, response: ls.ListGroupsResponse) -> list[r.GroupListing]:
-    """The groups in the response of this broker."""
+    """Convert the ListGroups response of this broker to a list of groups."""
     return [
         r.GroupListing(
             each.group_id, each.group_state, each.protocol_type, each.group_type.lower(), broker
@@ -36,7 +36,7 @@ def listings(broker: int, response: ls.ListGroupsResponse) -> list[r.GroupListin
 
 
 def describe_request(type: str, names: list[str]) -> Message:
-    """The request that describes groups of one of the KNOWN_TYPES."""
+    """Build the request that describes groups of one of the KNOWN_TYPES."""
     if type == SHARE:
         from kcluster.wire.messages import share_group_describe as sd  # noqa: PLC0415 - rare
 
@@ -51,7 +51,7 @@ def describe_request(type: str, names: list[str]) -> Message:
 
 
 def as_described(listed: r.GroupListing, group: Any) -> r.Group:
-    """Convert `group`, which is a part of the response to `describe_request`."""
+    """Convert one group of the response to `describe_request` to a Group."""
     type, topology = listed.type or CLASSIC, []
     if type == CLASSIC:
         protocol_type, protocol = group.protocol_type, group.protocol_data
@@ -80,7 +80,7 @@ def as_described(listed: r.GroupListing, group: Any) -> r.Group:
 
 
 def as_listed(listed: r.GroupListing) -> r.Group:
-    """A group that cannot be described, with the fields that its listing has."""
+    """Build a Group from its listing alone, for a group that cannot be described."""
     return r.Group(
         listed.group, listed.state, listed.protocol_type, "", listed.coordinator, [],
         type=listed.type or CLASSIC, are_members_known=False,
@@ -88,7 +88,8 @@ def as_listed(listed: r.GroupListing) -> r.Group:
 
 
 def _identity(member: Any, instance_id: str | None) -> tuple[str, str | None, str, str]:
-    """The first fields of a GroupMember. Kafka sends the host with a leading slash."""
+    """Return the member id, instance id, client id and host of a member. Kafka sends the host with
+    a leading slash."""
     return member.member_id, instance_id, member.client_id, member.client_host.removeprefix("/")
 
 
@@ -118,8 +119,8 @@ def _partitions(assignment: cd.Assignment) -> list[TopicPartition]:
 
 
 def assigned(protocol_type: str, assignment: bytes) -> list[TopicPartition]:
-    """The partitions in a member's assignment. Only the format of consumers is known; for other
-    protocol types the result is empty."""
+    """Return the partitions in a member's assignment. Only the format of consumers is known; for
+    other protocol types the result is empty."""
     if protocol_type != PROTOCOL_TYPE:
         return []
     try:

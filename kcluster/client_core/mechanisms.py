@@ -1,7 +1,7 @@
 """The client's side of the SASL mechanisms: which tokens it sends, and how it checks those of the
 server.
 
-    tokens(credentials, nonce) -> generator: yields a token, is sent the server's response, and
+    sasl_tokens(credentials, nonce) -> generator: yields a token, gets the response, and
                                   returns when the client has nothing left to say
 
 Sources: RFC 5802 and RFC 7677 (SCRAM), RFC 4616 (PLAIN), RFC 7628 (OAUTHBEARER), KIP-84.
@@ -23,10 +23,11 @@ SCRAM: Final = {"SCRAM-SHA-256": "sha256", "SCRAM-SHA-512": "sha512"}
 """The hash function of each SCRAM mechanism."""
 
 ITERATIONS_MIN: Final = 4096
-"""RFC 7677, section 4. Kafka's client refuses fewer, too."""
+"""The fewest SCRAM iterations that the client accepts (RFC 7677, section 4). Kafka's client refuses
+fewer, too."""
 ITERATIONS_MAX: Final = 1 << 20
-"""The server chooses their number, and each takes processor time of the client. Kafka's brokers
-have up to 16384."""
+"""The most SCRAM iterations that the client accepts. The server chooses their number, and each
+takes processor time of the client. Kafka's brokers use up to 16384."""
 
 Tokens = Generator[bytes, bytes, None]
 
@@ -39,12 +40,13 @@ class Refused(Exception):
     what happened."""
 
     def __init__(self, text: str) -> None:
-        """The server may have written the text, so it can have any characters and length."""
+        """Shorten and sanitize the text, because the server may have written it."""
         super().__init__("".join(each if each.isprintable() else "?" for each in text[:TEXT_MAX]))
 
 
 def tokens(credentials: Credentials, nonce: str) -> Tokens:
-    """The exchange of the mechanism. `nonce` is random text of printable ASCII without commas."""
+    """Return the generator of the client's tokens for its SASL mechanism. `nonce` is a random
+    string of printable ASCII without commas."""
     match credentials.mechanism:
         case "PLAIN":
             return _plain(credentials)
@@ -110,7 +112,7 @@ def _scram(credentials: Credentials, nonce: str) -> Tokens:
 
 
 def _fields(message: bytes) -> dict[str, str]:
-    """The attributes of a SCRAM message, such as `r=...,s=...,i=4096`."""
+    """Return the attributes of a SCRAM message, such as `r=...,s=...,i=4096`."""
     pairs = [each.partition("=") for each in message.decode("utf-8", "replace").split(",")]
     return {name: value for name, _, value in pairs}
 

@@ -37,7 +37,7 @@ class State(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class MembershipSettings:
-    """The settings of a group member. The names of Kafka's settings stand in brackets."""
+    """The settings of a group member. The names of Kafka's settings are in parentheses."""
 
     session_ms: int = 10_000
     """The coordinator removes a member that has sent no heartbeat for this time
@@ -84,23 +84,24 @@ class MembershipSettings:
 
 
 class Presence:
-    """Whether a member can be sure that it is still in its group.
+    """Detects that the client was suspended for so long that it may no longer be in its group.
 
-    The coordinator removes a member that stands still for longer than its session, as after Ctrl-Z,
-    and other members read its partitions. The member learns of that only from the next response
-    of the coordinator. Until then, it must not return the records that it has fetched. (Java's
-    consumer returns them.)"""
+    The coordinator removes a member that is suspended for longer than its session, as after Ctrl-Z,
+    and other members read its partitions. The member learns of that only from the next response of
+    the coordinator. Until then, it must not return the records that it has fetched. (Java's
+    consumer returns them.)
+    """
 
     def __init__(self) -> None:
         self.is_sure = True
         self._ran_ms = 0
         """When the client last ran."""
         self._doubts_since_ms = 0
-        """When it ran again after a standstill, while `is_sure` is False."""
+        """When the client resumed after a stall. It only matters while `is_sure` is False."""
 
     def runs(self, now_ms: int, absence_ms: int) -> bool:
-        """The client runs now. Returns True when it has stood still for `absence_ms`, so that the
-        coordinator has to be asked."""
+        """Record that the client is running. Return True if it has not run for `absence_ms`, so
+        that the coordinator has to confirm the membership."""
         has_stood_still = now_ms - self._ran_ms >= absence_ms
         self._ran_ms = now_ms
         if has_stood_still:
@@ -108,16 +109,17 @@ class Presence:
         return has_stood_still
 
     def confirmed(self, asked_ms: int) -> None:
-        """The coordinator has accepted a request that was sent at `asked_ms`."""
+        """Record that the coordinator has accepted a request that was sent at `asked_ms`."""
         if asked_ms >= self._doubts_since_ms:
             self.is_sure = True
 
 
 class Owner(Protocol):
-    """The object that reads the partitions of a member."""
+    """The object that reads the partitions of a member, and is told when they change."""
 
     def assigned(self, partitions: list[TopicPartition], now_ms: int) -> None:
-        """Read these partitions too. Without any, a rebalance has left the member with none."""
+        """Start to read these additional partitions. An empty list means that a rebalance has left
+        the member with none."""
         ...
 
     def revoke(
@@ -155,13 +157,14 @@ class Member(ABC):
         self.presence = Presence()
         self._owner = owner
         self._is_asking = False
-        """A request is in flight."""
+        """Whether a request is in flight."""
         self._at_ms: int | None = None
         """When the next step is due, such as a heartbeat or a retry."""
         self._leaves = False
         self._leave_by_ms = 0
         self._round = 0
-        """Rises with each call of `_enter`. Responses to earlier requests are ignored."""
+        """A counter that increases with each call of `_enter_state`. Responses to earlier requests
+        are ignored."""
         coordination.on_found = self.pump
 
     # --- called by the owner
@@ -171,7 +174,7 @@ class Member(ABC):
         self._join(now_ms)
 
     def come_back(self, now_ms: int) -> None:
-        """Join again after `go_away`."""
+        """Join again if the member has left the group because the program stopped polling."""
         if self.state is State.AWAY:
             self._join(now_ms)
 
@@ -184,12 +187,12 @@ class Member(ABC):
         self._leave_by_ms = now_ms + self.settings.leave_ms
         if self.state is State.AWAY:
             self._left(now_ms)
-        elif self.state is not State.GIVING_UP:  # Otherwise `given_up` continues with leaving.
+        elif self.state is not State.GIVING_UP:  # Otherwise `on_revoked` continues with leaving.
             self._begin_to_give_up(sorted(self.owned), now_ms)
 
     def runs(self, now_ms: int) -> None:
-        """The client runs now. After a standstill, this asks the coordinator whether it is still a
-        member; see `Presence`."""
+        """Record that the client is running. After a stall, ask the coordinator whether this is
+        still a member; see `StallDetector`."""
         has_stood_still = self.presence.runs(now_ms, self._absence_ms())
         if has_stood_still and self.state in (State.STABLE, State.GIVING_UP):
             self._at_ms = now_ms
@@ -209,15 +212,16 @@ class Member(ABC):
 
     @abstractmethod
     def _absence_ms(self) -> int:
-        """The shortest standstill after which the coordinator may have removed this member."""
+        """Return the shortest stall after which the coordinator may have removed this member."""
 
     @abstractmethod
     def _begin_to_give_up(self, partitions: list[TopicPartition], now_ms: int) -> None:
-        """Change the state to GIVING_UP, and call `_give_up`."""
+        """Change the state to GIVING_UP, and call `_revoke_partitions`."""
 
     @abstractmethod
     def _given_up(self, now_ms: int) -> None:
-        """The owner has given up the partitions: all of them if this member leaves."""
+        """Continue after the owner has given up the partitions, which are all of them if this
+        member leaves."""
 
     @abstractmethod
     def _left(self, now_ms: int) -> None:
@@ -235,7 +239,7 @@ class Member(ABC):
         self.pump(now_ms)
 
     def _give_up(self, partitions: list[TopicPartition], now_ms: int) -> None:
-        """Have the owner give up these partitions, then call `_given_up`."""
+        """Have the owner give up these partitions, then call `_on_partitions_revoked`."""
         began = self._round
 
         def given_up(now_ms: int) -> None:
@@ -272,8 +276,8 @@ class Member(ABC):
         timeout_ms: int | None = None,
         overtakes: bool = False,
     ) -> None:
-        """Send a request to the coordinator. Its response is ignored after a call of `_enter`.
-        `timeout_ms`: None for that of a heartbeat."""
+        """Send a request to the coordinator. Its response is ignored after a call of
+        `_enter_state`. Without `timeout_ms`, the timeout is that of a heartbeat."""
         self._is_asking = True
         began, asked_ms = self._round, now_ms
         if timeout_ms is None:

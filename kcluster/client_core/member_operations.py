@@ -16,8 +16,8 @@ from kcluster.wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequ
 from kcluster.wire.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
 
 HEARTBEATS = {r.SHARE: ShareGroupHeartbeatRequest, r.STREAMS: StreamsGroupHeartbeatRequest}
-"""LeaveGroup does not know these types of groups (KIP-932, KIP-1071). So Admin sends the heartbeat
-with which the member would leave."""
+"""The heartbeat requests of the group types that LeaveGroup does not support (KIP-932, KIP-1071).
+Admin sends the heartbeat with which the member would leave."""
 
 REASON_CHARACTERS = 255
 """Java's clients shorten a reason to this length (KIP-800)."""

@@ -21,8 +21,8 @@ After ILLEGAL_GENERATION or UNKNOWN_MEMBER_ID the member has lost its partitions
 have them, so it commits nothing, and joins again. After a permanent error, such as
 FENCED_INSTANCE_ID, it leaves the group and sets `problem`.
 
-The member tells its `Owner` which partitions to read and which to give up. The current time is an
-argument of each call, and `next_deadline` says when to call `pump`.
+The member tells its `RebalanceListener` which partitions to read and which to give up. The current
+time is an argument of each call, and `next_deadline` says when to call `pump`.
 
 Sources: KIP-62, KIP-345 (static members), KIP-394 (MEMBER_ID_REQUIRED), KIP-429 (cooperative),
 KIP-814 (skip_assignment).
@@ -91,7 +91,7 @@ class Membership(Member):
         self._check_at_ms = 0
         """When to look up the coordinator again, if JoinGroup or SyncGroup has no response yet."""
         self._overtakes = False
-        """LeaveGroup must not wait behind the response of an earlier request."""
+        """Whether LeaveGroup must not wait behind the response to an earlier request."""
         self._join_response: JoinGroupResponse | None = None
         self._leader = GroupLeader(self.exchange, self.settings)
 
@@ -113,8 +113,8 @@ class Membership(Member):
         super().leave(now_ms)
 
     def go_away(self, now_ms: int) -> None:
-        """Lose all partitions and leave the group until `come_back` is called. As in Java's client,
-        a static member sends no LeaveGroup, and nobody waits for a response to it."""
+        """Lose all partitions and leave the group until `rejoin_if_away` is called. As in Java's
+        client, a static member sends no LeaveGroup, and no member waits for the response."""
         if self._leaves or self.state in (State.OUT, State.AWAY):
             return
         self._overtakes = self._waits_for_others
@@ -125,7 +125,8 @@ class Membership(Member):
         self._enter(State.AWAY, None)
 
     def refused(self, code: ErrorCode, now_ms: int) -> None:
-        """A commit of this generation was refused with this error."""
+        """Handle the error with which the coordinator refused a commit of the current
+        generation."""
         if self.state in (State.STABLE, State.GIVING_UP):
             self._refused(code, now_ms)
 

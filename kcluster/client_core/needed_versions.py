@@ -1,8 +1,8 @@
 """Finds the lowest version of an API that can carry what a request asks.
 
-The encoder leaves out a field that a version lacks, and an old broker takes a special timestamp for
-an ordinary one. Either way the broker would handle another request than the one that was meant. So
-a request needs the version that has introduced each of its fields with a value other than the
+The encoder leaves out a field that a version lacks, and an old broker mistakes a special timestamp
+for an ordinary one. Either way the broker would handle another request than the one that was meant.
+So a request needs the version that has introduced each of its fields with a value other than the
 default, unless DISPENSABLE has the field. Kafka's Java client raises UnsupportedVersionException in
 the same cases.
 
@@ -45,7 +45,8 @@ DISPENSABLE: Final = {
     "TxnOffsetCommit": {"committed_leader_epoch"},
     "WriteTxnMarkers": {"transaction_version"},
 }  # fmt: skip
-"""The fields, by API, that are hints or additional checks: the request means the same without."""
+"""The fields, by API, that are only hints or additional checks. The request means the same without
+them."""
 
 REPEATS: Final[dict[tuple[str, str], Callable[[Any], bool]]] = {
     ("DeleteTopics", "topics"): lambda r: [each.name for each in r.topics] == r.topic_names,
@@ -66,8 +67,9 @@ SPECIAL_TIMESTAMPS: Final = {
 
 
 def unmet_need(request: Message, version: int, wanted: int) -> Need | None:
-    """What a request would lose if it were sent in `version` in place of the higher version
-    `wanted`; of several parts, the one that needs the highest version. None if it loses nothing."""
+    """Return what a request would lose if it were sent in `version` instead of the higher version
+    `wanted`, or None if it loses nothing. Of several parts, return the one that needs the highest
+    version."""
     name = api_of(request).name
     needs = list(_lost_fields(name, request, version, wanted))
     if name == "ListOffsets":
@@ -91,8 +93,8 @@ def _lost_fields(api: str, struct: Struct, version: int, wanted: int) -> Iterato
 
 @functools.cache
 def _at_risk(api: str, cls: type[Struct], version: int, wanted: int) -> tuple[Field, ...]:
-    """The indispensable fields that `version` lacks, and those that contain such fields. Produce
-    and Fetch usually have none, so their partitions are not visited."""
+    """Return the indispensable fields that `version` lacks, and those that contain such fields.
+    Produce and Fetch usually have none, so their partitions are not visited."""
     return tuple(
         field
         for field in fields_of(cls)

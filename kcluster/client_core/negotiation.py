@@ -1,6 +1,6 @@
 """Chooses the version of each request: the highest that the client and the broker both support.
 
-    admit(request) --versions known?--> the request, in that version
+    prepare(request) --versions known?--> the request, in that version
                      no: ApiVersions is sent first, and the request waits for the response
 
 A request is never lowered to a version that cannot carry what it asks (`needed_versions.py`).
@@ -57,7 +57,7 @@ class Negotiation:
         self._pending: dict[int, _Pending] = {}
 
     def admit(self, request: Outgoing) -> list[Outgoing]:
-        """The requests to send now: this one in a supported version, ApiVersions, or none.
+        """Return the requests to send now: this one in a supported version, ApiVersions, or none.
 
         Raises ApiError when the broker does not support the request."""
         broker = request.broker_id

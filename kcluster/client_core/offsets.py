@@ -1,10 +1,10 @@
 """The committed offsets of a group member: reads them when partitions are assigned, and commits new
 ones.
 
-    read     sends OffsetFetch until the coordinator has responded for all new partitions
-    done     notes the next offset to read, after all records below it were processed
-    commit   sends OffsetCommit with all offsets that are not committed yet. After an error or a
-             lost response it sends the newest offsets, never the earlier ones again
+    fetch_committed   sends OffsetFetch until the coordinator has responded for all new partitions
+    mark_processed    records the next offset to read, after all records below it were processed
+    commit            sends OffsetCommit with all offsets that are not committed yet. After an error
+                      or a lost response it sends the newest offsets, never the earlier ones again
 
 Bounds: one OffsetFetch and one OffsetCommit in flight, and one offset for each partition.
 """
@@ -39,7 +39,8 @@ class GroupOffsets:
         """`on_read(tp, offset, leader_epoch, now_ms)` is called with the committed offset of a new
         partition, or -1 if it has none, and the leader epoch of the record before it."""
         self.epochs: dict[TopicPartition, ReadEpochs] = {}
-        """What was read of each partition. The owner adds them, `forget` removes them."""
+        """The leader epochs that were read in each partition. The owner adds them, and
+        `remove_partitions` removes them."""
         self.committed: dict[TopicPartition, int] = {}
         """The committed offsets of this member's partitions."""
         self.uncommitted: dict[TopicPartition, int] = {}
@@ -50,8 +51,9 @@ class GroupOffsets:
         self._on_read = on_read
         self._done: dict[TopicPartition, int] = {}
         self._unread: dict[TopicPartition, int] = {}
-        """Partitions whose committed offset is not known yet, with the number of the `follow` call
-        that added them. A response to a request from before that call is ignored."""
+        """Partitions whose committed offset is not known yet, with the number of the
+        `add_partitions` call that added them. A response to a request from before that call is
+        ignored."""
         self._follows = 0
         self._is_reading = False
         self._is_committing = False
@@ -61,12 +63,12 @@ class GroupOffsets:
     # --- called by the owner
 
     def follow(self, partitions: Iterable[TopicPartition]) -> None:
-        """These partitions were assigned: read their committed offsets."""
+        """Add newly assigned partitions, whose committed offsets have to be fetched."""
         self._follows += 1
         self._unread.update(dict.fromkeys(partitions, self._follows))
 
     def forget(self, partitions: Iterable[TopicPartition]) -> None:
-        """These partitions are no longer assigned to this member."""
+        """Drop the state of partitions that are no longer assigned to this member."""
         for tp in partitions:
             self._unread.pop(tp, None)
             self.rewind(tp)
@@ -74,7 +76,7 @@ class GroupOffsets:
             self.epochs.pop(tp, None)
 
     def done(self, tp: TopicPartition, offset: int) -> None:
-        """All records below `offset` were processed."""
+        """Record that all records below `offset` were processed."""
         self.move(tp, max(offset, self._done.get(tp, -1)))
 
     def move(self, tp: TopicPartition, offset: int) -> None:
@@ -86,18 +88,20 @@ class GroupOffsets:
             self.uncommitted[tp] = offset
 
     def note_committed(self, tp: TopicPartition, offset: int) -> None:
-        """The group has this offset."""
+        """Record that the group has committed this offset."""
         self.committed[tp] = offset
         if tp in self._done:
             self.move(tp, self._done[tp])
 
     def rewind(self, tp: TopicPartition) -> None:
-        """The consumer has changed its position: the next `done` counts, even if it is lower."""
+        """Forget the processed offset after a seek, so that the next `mark_processed` counts even
+        if it is lower."""
         self._done.pop(tp, None)
         self.uncommitted.pop(tp, None)
 
     def position(self, tp: TopicPartition) -> int | None:
-        """The offset that is committed, or will be next; None if there is neither."""
+        """Return the offset that is committed or will be committed next, or None if there is
+        neither."""
         return self._done.get(tp, self.committed.get(tp))
 
     def is_committed(self, partitions: Iterable[TopicPartition]) -> bool:
@@ -110,7 +114,7 @@ class GroupOffsets:
         return committed == offset or (committed > offset and tp not in self.uncommitted)
 
     def read_deadline(self) -> int | None:
-        """When to call `read`; None: not before a response arrives."""
+        """Return when to call `fetch_committed`, or None if not before a response arrives."""
         if self._unread and not self._is_reading and self._coordination.is_known:
             return self._read_at_ms
         return None
@@ -241,8 +245,9 @@ def fetch_request(
     *,
     require_stable: bool = True,
 ) -> of.OffsetFetchRequest:
-    """An OffsetFetch request for these partitions, or (None) for all that the group has committed.
-    It has the fields of all versions: those before 8 name one group outside of `groups`."""
+    """Build an OffsetFetch request for these partitions, or (None) for all that the group has
+    committed. It has the fields of all versions: those before 8 name one group outside of
+    `groups`."""
     listed = of.OffsetFetchRequestGroup(group_id=group, topics=None)
     if isinstance(membership, ConsumerMembership):  # Only such members identify themselves here.
         listed.member_id, listed.member_epoch = membership.member_id, membership.generation
@@ -259,7 +264,8 @@ def fetch_request(
 def only_group(
     response: of.OffsetFetchResponse,
 ) -> of.OffsetFetchResponse | of.OffsetFetchResponseGroup:
-    """Return the part for the group. Before version 8, that is the response itself."""
+    """Return the part of an OffsetFetch response for its only group. Before version 8, that is the
+    response itself."""
     return response.groups[0] if response.groups else response
 
 
@@ -269,7 +275,7 @@ def fetched(
     ErrorCode,
     list[tuple[TopicPartition, of.OffsetFetchResponsePartition | of.OffsetFetchResponsePartitions]],
 ]:
-    """The error code and the partitions in an OffsetFetch response of any version."""
+    """Return the error code and the partitions in an OffsetFetch response of any version."""
     result = only_group(response)
     return ErrorCode(result.error_code), [
         (TopicPartition(topic.name, partition.partition_index), partition)

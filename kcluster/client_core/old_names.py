@@ -1,4 +1,4 @@
-"""The released names of arguments that have been replaced by those of Kafka's other clients.
+"""Keeps old argument names working after they were renamed to match Kafka's other clients.
 
 A function with a new name among its parameters also accepts the old one. `client/arguments.py` does
 this for the constructors of the clients, and `accepts_old_names` for a dataclass.

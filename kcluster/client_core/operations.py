@@ -1,7 +1,7 @@
 """The operations of Admin on the cluster, topics, configs and offsets. Each is a generator.
 
 Requests go to any broker, which forwards those for the controller (KIP-500). Requests about a
-partition go to its leader. They are repeated after retriable errors (see `repetition.py`).
+partition go to its leader. They are repeated after retriable errors (see `retry_policy.py`).
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ CONSUMER: Final = list_offsets.CONSUMER
 LATEST: Final = list_offsets.LATEST
 EARLIEST: Final = list_offsets.EARLIEST
 MAX_TIMESTAMP: Final = -3
-"""What ListOffsets takes in place of a timestamp: the end of the log, its start, and the record
-with the largest timestamp."""
+"""The special timestamps of ListOffsets, for the end of the log, its start, and the record with the
+largest timestamp."""
 
 TOPIC, BROKER, GROUP = 2, 4, 32
 KINDS: Final = {"topic": TOPIC, "broker": BROKER, "group": GROUP}
@@ -62,7 +62,8 @@ K = TypeVar("K")
 def answered(
     broker: int, request: Message, version: int | None = None, timeout_ms: int | None = None
 ) -> Operation[Any]:
-    """Send a request to this broker, or to any (ANY), until there is a response."""
+    """Send a request to this broker, or to any (ANY), and return the first response, whatever its
+    error. The request is only sent again if no response arrives."""
     while True:
         response = yield Ask(broker, request, version, timeout_ms)
         if response is not None:
@@ -97,7 +98,7 @@ def settled(broker: int, request: Message, timeout_ms: int | None = None) -> Ope
 
 
 def ordered(request: Message, timeout_ms: int = ORDER_MS) -> Operation[Any]:
-    """Send a request that only the controller can handle, as `settled` does.
+    """Send a request that only the controller can handle, as `send_with_retries` does.
 
     Most brokers forward such a request. One that responds with NOT_CONTROLLER does not; the request
     then goes to the controller that Metadata names."""
@@ -113,7 +114,8 @@ def refuse(code: int, message: str | None = None, about: str = "") -> None:
 
 
 def errors_of(results: Iterable[tuple[K, Any]]) -> dict[K, ApiError]:
-    """The errors in these parts of a response, by the key that is given with each part."""
+    """Return an ApiError for each of these (key, result) pairs whose result has an error code, by
+    key."""
     return {
         key: ApiError(ErrorCode(result.error_code), result.error_message)
         for key, result in results
@@ -179,7 +181,7 @@ def _partition(part: m.MetadataResponsePartition) -> r.Partition:
 
 
 def described(names: Iterable[str] | None) -> Operation[m.MetadataResponse]:
-    """A Metadata response about these topics, or about all (None). It creates no topic."""
+    """Request Metadata about these topics, or about all (None), without creating any."""
     return answered(ANY, metadata_request(names), METADATA_VERSION)
 
 
@@ -189,7 +191,7 @@ def metadata_request(names: Iterable[str] | None) -> m.MetadataRequest:
 
 
 def _described_in_full(names: Sequence[str] | None) -> Operation[m.MetadataResponse]:
-    """Like `described`, but waits for topics with a transient error, such as new ones."""
+    """Request Metadata until no topic has a transient error, as new topics do."""
     with Reason() as reason:
         while True:
             response = yield from described(names)
@@ -377,7 +379,8 @@ def alter_configs(
 
 
 def _broker_for_configs(kind: str, name: str) -> int:
-    """The broker to ask for configs. Those of a broker are known only to that broker."""
+    """Return the broker to ask for configs. The configs of a broker are known only to that
+    broker."""
     if kind not in KINDS:
         raise ArgumentError(f"kind must be one of {', '.join(KINDS)}, not {kind!r}")
     if kind == "broker" and name and not name.removeprefix("-").isdecimal():
@@ -389,7 +392,7 @@ def _broker_for_configs(kind: str, name: str) -> int:
 
 
 def led(partitions: Iterable[TopicPartition]) -> Operation[list[TopicPartition]]:
-    """Those of these partitions that exist and have a leader, sorted."""
+    """Return those of these partitions that exist and have a leader, sorted."""
     wanted = sorted(set(partitions))
     leaders = leaders_in((yield from described(sorted({tp.topic for tp in wanted}))))
     return [tp for tp in wanted if leaders.get(tp, NO_LEADER) != NO_LEADER]
@@ -489,8 +492,8 @@ def per_topic(
     topic_type: Callable[[str, list[Any]], K],
     part_for: Callable[[TopicPartition], object],
 ) -> list[K]:
-    """The topics of a request about these partitions. `topic_type` makes a topic of its name and
-    its parts, and `part_for` returns the part of the request for one partition."""
+    """Build the list of topics for a request about these partitions. `topic_type` builds a topic
+    from its name and its partition entries, and `part_for` builds the entry of one partition."""
     return [
         topic_type(topic, [part_for(TopicPartition(topic, index)) for index in indexes])
         for topic, indexes in by_topic(partitions).items()
@@ -498,14 +501,14 @@ def per_topic(
 
 
 def partition_results(topics: Iterable[Any]) -> Iterator[tuple[TopicPartition, Any]]:
-    """Each partition in these topics of a response, with its part of the response."""
+    """Yield each partition in these topics of a response, with its result."""
     for topic in topics:
         for part in topic.partitions:
             yield TopicPartition(topic.name or "", part.partition_index), part
 
 
 def _leaders(partitions: Sequence[TopicPartition]) -> Operation[dict[TopicPartition, int]]:
-    """The leader of each of these partitions. Raises ApiError when one does not exist."""
+    """Return the leader of each of these partitions. Raises ApiError when one does not exist."""
     response = yield from _described_in_full(sorted({tp.topic for tp in partitions}))
     for topic in response.topics:
         refuse(topic.error_code, _no_topic(topic))

@@ -1,5 +1,6 @@
-"""The requests that several partitions can share (see `shared_requests.py`). In their responses,
-each partition has a part with an `error_code`.
+"""Describes the APIs in which one request can serve many partitions (see `shared_requests.py`).
+
+In their responses, each partition has a part with an `error_code`.
 """
 
 from __future__ import annotations
@@ -29,14 +30,14 @@ Parts = Iterator[tuple[str | bytes, int, Any]]
 @dataclass(frozen=True, slots=True, eq=False)
 class PartitionApi:
     action: str
-    """Completes the sentence "the cluster does not let this user ..."."""
+    """The action in words, to complete the message "the cluster does not let this user ..."."""
     version: int
     build: Callable[[Arguments, TopicIds], Message]
     parts: Callable[[Any], Parts]
     partitions_max: int = 2000
     has_records: bool = False
-    """Such a request names topics by id from version 13 on, so that it cannot reach a topic that
-    was deleted and created again (KIP-516)."""
+    """Whether the API carries records. Such a request names topics by id from version 13 on, so
+    that it cannot reach a topic that was deleted and created again (KIP-516)."""
     group: str = ""
     """If this is not empty, the request goes to the coordinator of this group."""
 
@@ -94,12 +95,13 @@ def _parts(response: Any) -> Parts:
 
 
 def offset_commit_api(group: str, action: str) -> PartitionApi:
-    """The argument of a partition is (offset, metadata). The group must have no members."""
+    """Describe OffsetCommit for this group, which must have no members. The argument of each
+    partition is (offset, metadata)."""
     return PartitionApi(action, 8, partial(_commit, group), _parts, 200, group=group)
 
 
 def offset_fetch_api(group: str, action: str) -> PartitionApi:
-    """A partition has no argument."""
+    """Describe OffsetFetch for this group. Its partitions need no argument."""
 
     def build(partitions: Arguments, _ids: TopicIds) -> Message:
         return offsets.fetch_request(group, partitions, require_stable=False)
@@ -112,9 +114,9 @@ _READ: Final = "read the topic"
 FETCH: Final = _fetch_api(READ_COMMITTED)
 FETCH_UNCOMMITTED: Final = _fetch_api(0)
 FETCHES: Final = (FETCH, FETCH_UNCOMMITTED)
-"""The argument of a partition is an offset."""
+"""The Fetch APIs of both isolation levels. The argument of each partition is an offset."""
 PRODUCE: Final = PartitionApi("write to the topic", 13, _produce, _produced, has_records=True)
-"""The argument is a record batch, for which all in-sync replicas are awaited."""
+"""The Produce API, with acks=all. The argument of each partition is a record batch."""
 LIST: Final = _list_offsets_api(0)
 LIST_COMMITTED: Final = _list_offsets_api(READ_COMMITTED)
-"""The argument is a timestamp, EARLIEST or LATEST."""
+"""The ListOffsets APIs. The argument of each partition is a timestamp, EARLIEST or LATEST."""

@@ -23,7 +23,7 @@ _WORD: Final = 0xFFFFFFFF
 
 @functools.lru_cache(maxsize=KEYS_KEPT)
 def murmur2(data: bytes) -> int:
-    """The 32-bit hash, as an unsigned number."""
+    """Return the 32-bit MurmurHash2 of the data as an unsigned number."""
     length = len(data)
     hash = _SEED ^ length
     whole = length & ~3

@@ -35,7 +35,7 @@ def second_connection(broker_id: int) -> int:
 
 
 def broker_of_connection(connection: int) -> int:
-    """The broker id of a connection, whether it is the first or the second one."""
+    """Return the broker id of a connection id, for both the first and the second connection."""
     return connection - SECOND_CONNECTIONS if connection >= SECOND_CONNECTIONS else connection
 
 
@@ -62,7 +62,8 @@ class Timeouts:
     timeout."""
 
     def pause_ms(self, waited_ms: int) -> int:
-        """The pause before a request is repeated that has been refused for `waited_ms`.
+        """Return the backoff before the next retry of a request that has been failing for
+        `waited_ms`.
 
         It grows with that time, up to PAUSE_MS_MAX. So the end of an election is noticed at once,
         and a long outage costs few requests."""
@@ -99,7 +100,7 @@ class Pending:
     on_late: Callable[[int], None] | None
     """Called with now_ms each time that there has been no response for `Timeouts.another_ms`."""
     partitions: Sequence[TopicPartition]
-    """The request is for the leader of these partitions."""
+    """The partitions to whose leader the request was sent."""
 
 
 class PendingRequests:
@@ -123,7 +124,7 @@ class PendingRequests:
 
     @property
     def patience(self) -> Timeouts:
-        """The released name of `timeouts`."""
+        """The old name of `timeouts`, which is kept for compatibility."""
         return self.timeouts
 
     def ask(
@@ -171,7 +172,8 @@ class PendingRequests:
         self.outgoing.append(Outgoing(broker_id, self._correlation(), request, version, None))
 
     def arrived(self, correlation: int, response: Message | None, now_ms: int) -> None:
-        """A response has arrived. None means that there will not be one."""
+        """Pass a response to the callback of its request. None means that there will be no
+        response."""
         pending = self._pending.pop(correlation, None)
         if pending is not None:
             if self.lost_because:
@@ -188,7 +190,8 @@ class PendingRequests:
         return outgoing.response is None or outgoing.correlation in self._pending
 
     def lost(self, broker_id: int, now_ms: int, why: str = "") -> None:
-        """The connection to this broker was lost, and with it all outstanding responses."""
+        """End all outstanding requests to this broker without a response, because its connection
+        was lost."""
         self.lost_because[broker_of_connection(broker_id)] = why or "the connection was lost"
         self._throttled.pop(broker_id, None)
         broken = [key for key, pending in self._pending.items() if pending.broker_id == broker_id]
@@ -198,7 +201,7 @@ class PendingRequests:
                 pending.done(None, now_ms)
 
     def why_unreachable(self) -> str:
-        """Why the connection to each lost broker was lost; "" if none was."""
+        """Return a text with the reason for each lost broker connection, or "" if none was lost."""
         # Brokers at bootstrap addresses have negative ids; their reasons name the address.
         lost = sorted(self.lost_because.items())
         reasons = [why if id < 0 else f"broker {id}: {why}" for id, why in lost]
@@ -228,20 +231,19 @@ class PendingRequests:
 
     @property
     def has_silent(self) -> bool:
-        """Whether `take_silent` would return a connection."""
         return bool(self._silent)
 
     def take_silent(self) -> list[int]:
-        """The connections on which a request has timed out since the last call.
+        """Return the connections on which a request has timed out since the last call.
 
         Over TCP, responses arrive in order, so the missing one holds up all others. The driver then
-        closes the connection, as Kafka's clients do, and calls `lost`."""
+        closes the connection, as Kafka's clients do, and calls `on_connection_lost`."""
         silent = sorted(self._silent)
         self._silent.clear()
         return silent
 
     def next_deadline(self) -> int | None:
-        """When `tick` has to be called, in ms. None: not before a response arrives."""
+        """Return when `tick` has to be called, in ms, or None if not before a response arrives."""
         deadlines = [pending.due_ms for pending in self._pending.values()]
         deadlines += [at_ms for at_ms, _ in self._later]
         return min(deadlines, default=None)
@@ -254,7 +256,8 @@ class PendingRequests:
         return self._pending.values()
 
     def name_of(self, broker_id: int) -> str:
-        """A broker in words. Its id is not known before the first Metadata response."""
+        """Return the name of a broker for messages. Its id is not known before the first Metadata
+        response."""
         broker_id = broker_of_connection(broker_id)
         return f"broker {broker_id}" if broker_id >= 0 else "the broker at the bootstrap address"
 

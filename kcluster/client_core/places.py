@@ -1,4 +1,4 @@
-"""Where a consumer begins to read, and the records that it returns."""
+"""The public types of a consumer: the position at which it begins, its progress and its records."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ class ConsumerRecord(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def timestamp(self) -> int:
-        """Milliseconds since 1970."""
+        """The timestamp of the record, in milliseconds since 1970."""
         return self.record.timestamp
 
 

@@ -10,8 +10,8 @@ from kcluster.wire.messages.produce import PartitionProduceData, ProduceRequest,
 
 
 def grouped(states: list[PartitionState], request_bytes: int) -> Iterator[list[PartitionState]]:
-    """The partitions for each request. A request is larger than `request_bytes` only if it has a
-    single batch."""
+    """Yield the partitions of each Produce request. A request is larger than `request_bytes` only
+    if it has a single batch."""
     chosen: list[PartitionState] = []
     size = 0
     for state in states:
@@ -26,7 +26,7 @@ def grouped(states: list[PartitionState], request_bytes: int) -> Iterator[list[P
 
 
 def produce_request(settings: ProducerSettings, states: list[PartitionState]) -> ProduceRequest:
-    """A request with the oldest batch of each of these partitions."""
+    """Build a request with the oldest batch of each of these partitions."""
     topics: dict[str, TopicProduceData] = {}
     for state in states:
         name = state.tp.topic

@@ -52,7 +52,8 @@ RECORD_OVERHEAD_BYTES: Final = 20
 LOST_TRACK: Final = frozenset(
     {ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.UNKNOWN_PRODUCER_ID}
 )
-"""The log lacks the batch before this one. Java's producer, too, then begins anew at sequence 0."""
+"""The errors that mean that the log lacks the previous batch. Like Java's producer, this one then
+restarts at sequence 0."""
 
 PAYLOAD_BYTES_MAX: Final = (100 << 20) - 4096
 """Largest size of a batch. A broker closes the connection on which a larger request begins
@@ -155,16 +156,15 @@ class ProducerCore:
         self.pump(now_ms)
 
     def unfinished(self) -> list[Delivery]:
-        """The records that are neither acknowledged nor failed: those that belong to no batch yet,
-        and the last one of each batch."""
+        """Return the records that are neither acknowledged nor failed: those that belong to no
+        batch yet, and the last one of each batch."""
         found = [each.delivery for topic in self._unplaced for each in self._topics[topic].waiting]
         for state in self._partitions:
             found += [Delivery(batch, batch.count - 1) for batch in state.batches]
         return found
 
     def disown(self) -> None:
-        """This is the copy of a producer in a forked child process. The original sends its records,
-        so the results here are errors."""
+        """Fail all unfinished records in a forked child process, because the parent sends them."""
         code = ErrorCode.NETWORK_EXCEPTION
         message = "the parent of this process sends the record, and learns the result"
         for unfinished in self.unfinished():
@@ -214,12 +214,12 @@ class ProducerCore:
             self._unacknowledged.pump(now_ms)
 
     def _described(self, now_ms: int) -> None:
-        """Metadata has arrived."""
+        """Drop unused topics, and retry at once in partitions that have a new leader."""
         for topic, known in self._topics.items():
             view = known.view
             is_unused = view.error or now_ms - known.used_ms >= self.exchange.timeouts.metadata_ms
             if is_unused and topic in self.exchange.topics and not known.has_records:
-                # Do as if it were new when it is used again (`metadata.max.idle.ms`).
+                # Treat it as new when it is used again (`metadata.max.idle.ms`).
                 self.exchange.forget(topic)
                 known.view = TopicView()
                 continue
@@ -357,8 +357,8 @@ class ProducerCore:
     # --- sending batches
 
     def _ready(self, state: PartitionState, now_ms: int) -> int | None:
-        """The leader to which the oldest batch of this partition can be sent now; None if it has to
-        wait. The batch is encoded then."""
+        """Encode the oldest batch of this partition and return its leader, if it can be sent now.
+        Return None if it has to wait."""
         batch = state.batches[0]
         while batch.deadline_ms <= now_ms:
             self._give_up(
@@ -406,7 +406,7 @@ class ProducerCore:
 
     def _may_write(self, state: PartitionState, now_ms: int) -> bool:
         """Whether the producer id is known, and the partition belongs to the transaction. If not,
-        request what is missing; `_resume` is called when it is there."""
+        request what is missing; `_resume_sending` is called when it is there."""
         if isinstance(self._id, ProducerTransactions):
             if not self._id.has_or_adds(state.tp):
                 self._id.add(

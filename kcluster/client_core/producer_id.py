@@ -1,7 +1,7 @@
 """The producer id and epoch that are written into record batches, so that brokers recognise a
 repeated batch (KIP-98).
 
-`IdempotentId` gets one for a producer without transactions. With transactions,
+`IdempotentProducerId` gets one for a producer without transactions. With transactions,
 `ProducerTransactions` does that.
 """
 
@@ -35,8 +35,8 @@ class IdempotentId:
         pump: Callable[[int], None],
         refused: Callable[[ErrorCode, str], None],
     ) -> None:
-        """`pump(now_ms)` is called when `current` is known, or when `ask` can be called again.
-        `refused(code, message)` is called after an error that is not retriable."""
+        """`pump(now_ms)` is called when `current` is known, or when `request_id` can be called
+        again. `refused(code, message)` is called after an error that is not retriable."""
         self.current = NO_PRODUCER
         self._exchange = exchange
         self._pump = pump

@@ -13,7 +13,7 @@ from kcluster.wire.records.compression import Compression
 @accepts_old_names
 @dataclass(frozen=True, slots=True)
 class ProducerSettings:
-    """The settings of a producer. The names of Kafka's settings stand in brackets."""
+    """The settings of a producer. The names of Kafka's settings are in parentheses."""
 
     acks: int = -1
     """Which replicas must store a record before it is acknowledged: -1 all in sync, 1 only the

@@ -5,9 +5,9 @@
                        '----abort----> ABORTING --EndTxn--> READY, with a new producer epoch after
                                                             a record that may have been written
 
-`ProducerCore` sends the records. It asks for partitions with `add` and waits until they are in
-`partitions`. EndTxn is sent when all records are acknowledged or given up, so a transaction without
-errors costs three rounds: AddPartitionsToTxn, Produce, EndTxn.
+`ProducerCore` sends the records. It asks for partitions with `add_partitions` and waits until they
+are in `partitions`. EndTxn is sent when all records are acknowledged or given up, so a transaction
+without errors costs three rounds: AddPartitionsToTxn, Produce, EndTxn.
 
 Version 2 of the protocol saves the first round: brokers add the partitions that a Produce request
 names. And each EndTxn response has a new producer epoch for the next transaction, so that late
@@ -83,7 +83,7 @@ class ProducerTransactions:
         self.failure: ApiError | None = None
         """Why the last transaction was or will be aborted, other than by `abort`."""
         self.problem: ProducerFailed | None = None
-        """Why this producer cannot go on."""
+        """The error that keeps this producer from continuing, if any."""
         self.is_commit_unknown = False
         """Whether the last transaction may have been committed, although there is a `problem`."""
         self._exchange = exchange
@@ -95,11 +95,11 @@ class ProducerTransactions:
         self._protocol = 0
         """The version of the protocol, 1 or 2; 0 while it is not known."""
         self._is_stale = True
-        """A new producer id or epoch is needed before the next transaction."""
+        """Whether a new producer id or epoch is needed before the next transaction."""
         self._missing: set[TopicPartition] = set()
         """Partitions that have to be added, or whose addition has not been confirmed."""
         self._may_be_added = False
-        """A request that adds partitions or a group was sent and has no final response."""
+        """Whether a request that adds partitions or a group was sent and has no final response."""
         self._groups: set[str] = set()
         """The groups that the coordinator has added to the open transaction."""
         self._offsets = TransactionOffsets(exchange, self._id, pump, self.refused)
@@ -172,7 +172,8 @@ class ProducerTransactions:
             self._missing -= self.partitions
 
     def has_or_adds(self, tp: TopicPartition) -> bool:
-        """Whether this partition belongs to the open transaction, or `add` was called for it."""
+        """Whether this partition belongs to the open transaction, or `add_partitions` was called
+        for it."""
         return tp in self.partitions or tp in self._missing
 
     def send_offsets(self, member: GroupMember, offsets: Mapping[TopicPartition, int]) -> None:
@@ -185,7 +186,8 @@ class ProducerTransactions:
 
     @property
     def has_sent_offsets(self) -> bool:
-        """Also True when the transaction can only be aborted."""
+        """Whether the offsets of `send_offsets` need no more waiting: the group coordinator has
+        them, or the transaction can only be aborted."""
         return self._offsets.member is None or self.drops_records
 
     def renew(self) -> None:
@@ -194,8 +196,8 @@ class ProducerTransactions:
         self._is_stale = True
 
     def fail(self, code: ErrorCode, message: str) -> None:
-        """A record was refused, or the coordinator has refused a request: the open transaction can
-        only be aborted."""
+        """Mark the open transaction as failed, so that it can only be aborted. This follows a
+        refused record, or a request that the coordinator has refused."""
         if self.failure is None and self.state in (State.OPEN, State.COMMITTING):
             kind = TransactionAborted if code in REPEATABLE else ApiError
             self.failure = kind(code, f"the transaction was aborted: {message}")
@@ -357,14 +359,14 @@ class ProducerTransactions:
     # --- errors
 
     def refused(self, request: type[Message], code: ErrorCode, message: str, now_ms: int) -> None:
-        """A broker has refused records or offsets, and they are not sent again."""
+        """Abort the transaction or stop the producer, because a broker has refused records or
+        offsets for good."""
         if after(request, code) is Then.STOP:
             self._stop(code, now_ms)
         else:
             self.fail(code, message)
 
     def _refused(self, request: type[Message], code: ErrorCode, now_ms: int) -> None:
-        """The transaction coordinator has refused a request."""
         then = after(request, code)
         is_aborting = self.state is State.ABORTING
         if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION and is_aborting:
@@ -401,7 +403,7 @@ class ProducerTransactions:
         self._exchange.later(self._ask_at_ms, self._pump)
 
     def _commit_is_late(self, now_ms: int) -> None:
-        """`delivery_timeout_ms` have passed since `commit`."""
+        """Handle a commit that has not completed within `delivery_timeout_ms`."""
         if self._commits_sent:
             self._stop(ErrorCode.REQUEST_TIMED_OUT, now_ms)
         else:
@@ -409,7 +411,7 @@ class ProducerTransactions:
             self.fail(ErrorCode.REQUEST_TIMED_OUT, why)
 
     def _stop(self, code: ErrorCode, now_ms: int) -> None:
-        """Set `problem`: this producer cannot go on."""
+        """Set `problem` to the error that keeps this producer from continuing."""
         timeout_ms = self._settings.transaction_timeout_ms
         is_late = self.state is not State.READY and now_ms - self._began_ms >= timeout_ms
         if is_late and code is ErrorCode.INVALID_TXN_STATE:
@@ -438,7 +440,7 @@ class ProducerTransactions:
 
 
 def _error_of_partitions(response: AddPartitionsToTxnResponse) -> int:
-    """The error for which no partition was added; 0 if all were."""
+    """Return the error because of which no partition was added, or 0 if all were."""
     codes = {
         partition.partition_error_code
         for topic in response.results_by_topic_v3_and_below

@@ -1,4 +1,4 @@
-"""Decides whether an operation repeats a request that is for neither a leader nor a coordinator.
+"""Decides whether to retry an admin request that goes to neither a leader nor a coordinator.
 
 A request is repeated after each retriable error, with two exceptions. A missing topic is reported
 at once. After REQUEST_TIMED_OUT the request may have taken effect, so it is repeated only if that
@@ -26,7 +26,7 @@ from kcluster.wire.codec.types import ZERO_UUID
 from kcluster.wire.messages.delete_topics import DeleteTopicsRequest
 
 FIRST_PAUSE_MS: Final = 20
-"""The pause doubles with each attempt, up to PAUSE_MS_MAX."""
+"""The pause before the first retry. It doubles with each attempt, up to PAUSE_MS_MAX."""
 
 IDEMPOTENT: Final = frozenset(
     {
@@ -47,14 +47,14 @@ RESULTS: Final = {
 
 
 def _error_codes(response: Any) -> list[int]:
-    """The error code of a whole response, and those of the results in its lists."""
+    """Return the error code of a whole response, and those of the results in its lists."""
     lists = (each for each in astuple(response) if isinstance(each, list))
     parts = (response, *(part for each in lists for part in each))
     return [part.error_code for part in parts if hasattr(part, "error_code")]
 
 
 class Repetition:
-    """The attempts at one request."""
+    """Tracks the attempts at one admin request, and decides what to send again and when."""
 
     def __init__(self, request: Message) -> None:
         self.request = request
@@ -72,7 +72,8 @@ class Repetition:
         self._why = ""
 
     def after(self, response: Any) -> Pause | None:
-        """Take a response. Returns the pause before the next attempt, or None if there is none."""
+        """Process a response. Return the pause before the next attempt, or None if no retry is
+        needed."""
         self.response = response
         if self._field is None:
             self.errors = {code for code in _error_codes(response) if code in self._repeated}
@@ -86,7 +87,8 @@ class Repetition:
         return self._pause() if self.errors else None
 
     def given_up(self, *, is_in_flight: bool) -> Any:
-        """The last response, in which each topic that is left says what it has waited for."""
+        """Return the last response. The error message of each unfinished topic says what it has
+        waited for."""
         if self._field is not None:
             end = "the request was not repeated, because the time would not suffice"
             if is_in_flight:
@@ -114,7 +116,7 @@ class Repetition:
 
 
 def _only(request: Any, results: list[Any]) -> Any:
-    """A request that changes topics, with only the topics of these results."""
+    """Return a copy of a request that changes topics, with only the topics of these results."""
     names = {each.name for each in results} - {None}
     if not isinstance(request, DeleteTopicsRequest):
         return replace(request, topics=[each for each in request.topics if each.name in names])

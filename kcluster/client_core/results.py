@@ -23,6 +23,8 @@ NOT_READY: Final = "NotReady"
 
 
 class Broker(msgspec.Struct, frozen=True):
+    """A running broker, with the address at which clients reach it."""
+
     id: int
     host: str
     port: int
@@ -30,6 +32,8 @@ class Broker(msgspec.Struct, frozen=True):
 
 
 class Cluster(msgspec.Struct, frozen=True):
+    """The description of a cluster: its id, its controller and its running brokers."""
+
     id: str | None
     controller: int
     """Id of a broker that accepts requests for the controller; -1 when there is none."""
@@ -37,6 +41,8 @@ class Cluster(msgspec.Struct, frozen=True):
 
 
 class Partition(msgspec.Struct, frozen=True):
+    """The description of one partition of a topic: its leader and its replicas."""
+
     index: int
     leader: int
     """Broker id; -1 when the partition has no leader."""
@@ -47,12 +53,14 @@ class Partition(msgspec.Struct, frozen=True):
 
 
 class Topic(msgspec.Struct, frozen=True):
+    """The description of a topic and its partitions."""
+
     name: str
     id: str
     """The topic id as Kafka prints it: 22 characters."""
     is_internal: bool
     partitions: list[Partition]
-    """Sorted by index."""
+    """The partitions, sorted by index."""
 
     @property
     def replication_factor(self) -> int:
@@ -79,6 +87,8 @@ class CreatedTopic(msgspec.Struct, frozen=True):
 
 
 class Config(msgspec.Struct, frozen=True):
+    """One config of a topic, a broker or a group, with its value and where that was set."""
+
     name: str
     value: str | None
     """None when the broker does not reveal it (`is_sensitive`), or there is no value."""
@@ -93,10 +103,10 @@ class Config(msgspec.Struct, frozen=True):
 
 
 class Offset(msgspec.Struct, frozen=True):
-    """An offset of a partition that was looked up."""
+    """The result of looking up an offset in a partition."""
 
     offset: int
-    """-1 when no record has this timestamp or a later one."""
+    """The offset, or -1 when no record has the requested timestamp or a later one."""
     timestamp: int
     """Timestamp of the record in ms; -1 for the start or end of the log."""
     leader: int
@@ -104,6 +114,8 @@ class Offset(msgspec.Struct, frozen=True):
 
 
 class Election(msgspec.Struct, frozen=True):
+    """The result of a leader election in one partition."""
+
     tp: TopicPartition
     error: str | None
     """Name of Kafka's error code; None when a leader was elected."""
@@ -146,7 +158,7 @@ class ScramCredentialInfo(msgspec.Struct, frozen=True):
     """The password of a user for one mechanism."""
 
     mechanism: str
-    """SCRAM-SHA-256 or SCRAM-SHA-512."""
+    """The name of the mechanism: SCRAM-SHA-256 or SCRAM-SHA-512."""
     iterations: int
 
 
@@ -160,6 +172,8 @@ class ClientQuota(msgspec.Struct, frozen=True):
 
 
 class GroupListing(msgspec.Struct, frozen=True):
+    """A group as `Admin.groups` lists it, without its members."""
+
     group: str
     state: str
     protocol_type: str
@@ -167,7 +181,7 @@ class GroupListing(msgspec.Struct, frozen=True):
     """classic, consumer, share, streams, or a type of a later Kafka. It is empty before Kafka 3.8,
     where all groups are classic."""
     coordinator: int
-    """Broker id."""
+    """The id of the broker that coordinates the group."""
 
 
 class Tasks(msgspec.Struct, frozen=True):
@@ -192,11 +206,13 @@ class Subtopology(msgspec.Struct, frozen=True):
 
     @property
     def reads(self) -> list[str]:
-        """All topics whose records its tasks process."""
+        """All topics that its tasks read: the source topics and the repartition topics."""
         return self.sources + self.repartitions
 
 
 class GroupMember(msgspec.Struct, frozen=True):
+    """A member of a group, with the partitions that are assigned to it."""
+
     member: str
     instance_id: str | None
     client_id: str
@@ -222,6 +238,8 @@ class GroupMember(msgspec.Struct, frozen=True):
 
 
 class GroupOffset(msgspec.Struct, frozen=True):
+    """The committed offset and the lag of a group in one partition."""
+
     topic: str
     partition: int
     committed: int | None
@@ -242,6 +260,8 @@ class GroupOffset(msgspec.Struct, frozen=True):
 
 
 class Group(msgspec.Struct, frozen=True):
+    """The description of a group: its state, its members and its offsets."""
+
     group: str
     state: str
     """Kafka's name for it: Empty, PreparingRebalance, CompletingRebalance, Assigning, Reconciling,
@@ -250,7 +270,7 @@ class Group(msgspec.Struct, frozen=True):
     protocol: str
     """The assignor, such as range, cooperative-sticky or uniform."""
     coordinator: int
-    """Broker id."""
+    """The id of the broker that coordinates the group."""
     members: list[GroupMember]
     partitions: list[GroupOffset] = []
     type: str = "classic"
@@ -262,7 +282,7 @@ class Group(msgspec.Struct, frozen=True):
     """False for a group that is listed but cannot be described, as one of a type that this client
     does not know. `members` is empty then."""
     topology: list[Subtopology] = []
-    """Only a streams group has one."""
+    """The subtopologies of a streams group. Other groups have none."""
     missing_topics: list[str] = []
     """In the state NotReady: the source topics that do not exist, or else the internal ones."""
 
@@ -295,11 +315,13 @@ class Group(msgspec.Struct, frozen=True):
 
 
 class TransactionListing(msgspec.Struct, frozen=True):
+    """A transactional id as its coordinator lists it, with its state and its producer id."""
+
     transactional_id: str
     state: str
     producer_id: int
     coordinator: int
-    """Broker id."""
+    """The id of the broker that is the transaction coordinator."""
 
 
 class Transaction(msgspec.Struct, frozen=True):
@@ -316,7 +338,7 @@ class Transaction(msgspec.Struct, frozen=True):
     started_ms: int | None
     """Wall time in ms when the open transaction began; None when none is open."""
     coordinator: int
-    """Broker id."""
+    """The id of the broker that is the transaction coordinator."""
     partitions: list[TopicPartition]
     """The partitions that have no marker of the open transaction yet, sorted."""
 

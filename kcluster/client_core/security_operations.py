@@ -48,7 +48,7 @@ def describe_acls(matching: AclFilter | None = None) -> Operation[list[Acl]]:
 
 
 def describe_acls_at(broker: int, matching: AclFilter) -> Operation[list[Acl]]:
-    """The ACLs that match a filter, as this broker knows them."""
+    """Return the ACLs that match a filter, as this broker knows them."""
     response = yield from settled(broker, DescribeAclsRequest(**matching.request_fields()))
     refuse(response.error_code, response.error_message)
     return sorted(

@@ -57,7 +57,7 @@ TEMPORARY: Final = (ASK_AGAIN - {ErrorCode.CORRUPT_MESSAGE}) | {
 
 @dataclass(frozen=True, slots=True)
 class ShareSettings:
-    """How a member of a share group fetches. The names of Kafka's settings stand in brackets."""
+    """The fetch settings of a share consumer. The names of Kafka's settings are in parentheses."""
 
     max_records: int = 500
     """How many records a fetch asks for (`max.poll.records`). A broker adds the rest of the last
@@ -111,7 +111,7 @@ class ShareConsumerCore:
         member_id: str,
         settings: ShareSettings | None = None,
     ) -> None:
-        """`member_id`: a unique id. Kafka requires a UUID in base64."""
+        """`member_id` is a unique id. Kafka requires a UUID in base64."""
         self.exchange = exchange
         self.settings = settings = settings or ShareSettings()
         self.results: list[Acknowledged] = []
@@ -128,7 +128,7 @@ class ShareConsumerCore:
             MembershipSettings(leave_ms=settings.close_ms), member_id,
         )  # fmt: skip
         self._sessions: dict[int, ShareSession] = {}
-        """By broker id."""
+        """The share session with each broker, by broker id."""
         self._buffered: deque[_Locked] = deque()
         self._holding: list[_Locked] = []
         self._fetched_ms: dict[int, int] = {}
@@ -176,7 +176,7 @@ class ShareConsumerCore:
         return taken
 
     def take(self, now_ms: int, limit: int | None = None) -> list[AcquiredRecord]:
-        """The part of `poll` that returns records. It sends no request."""
+        """Return buffered or renewed records as `poll` does, but without sending a request."""
         settings = self.settings
         self._poll_by_ms = now_ms + settings.max_poll_ms
         room = END if limit is None else limit
@@ -203,7 +203,8 @@ class ShareConsumerCore:
         return taken
 
     def give_back(self, taken: list[AcquiredRecord]) -> None:
-        """Undo the last `take` for these records. They come again, as renewed records do."""
+        """Put back these records of the last `take`. They are returned again, like renewed
+        records."""
         for locked in self._holding:
             for each in taken:
                 if locked.held.get(each.offset) is each:
@@ -253,8 +254,8 @@ class ShareConsumerCore:
                 self._send_at_ms = now_ms + LINGER_MS
 
     def commit(self, now_ms: int) -> None:
-        """Send the acknowledgements that wait. They have their results when `unsettled` is
-        empty."""
+        """Send the acknowledgements that wait. They have their results when
+        `unconfirmed_partitions` is empty."""
         self._send_at_ms = now_ms
         self.pump(now_ms)
 
@@ -295,8 +296,8 @@ class ShareConsumerCore:
         return self.membership.problem
 
     def unsupported(self, outgoing: Outgoing, _: ApiError) -> None:
-        """The broker lacks the API of this request. That counts as the error UNSUPPORTED_VERSION,
-        that a broker returns when its share groups are turned off."""
+        """Handle a request whose API the broker lacks. That counts as the error
+        UNSUPPORTED_VERSION, which a broker returns when its share groups are turned off."""
         response = refusal(outgoing.request.KEY, outgoing.request, ErrorCode.UNSUPPORTED_VERSION)
         self.exchange.later(0, partial(self.exchange.arrived, outgoing.correlation, response))
 
@@ -343,7 +344,7 @@ class ShareConsumerCore:
     # --- topics
 
     def _listed(self, topics: list[str], now_ms: int) -> None:
-        """These topics match the pattern."""
+        """Subscribe to the topics that match the pattern now."""
         assert self._pattern is not None
         member = self.membership
         member.subscribe(topics, now_ms)
@@ -372,7 +373,7 @@ class ShareConsumerCore:
         return True
 
     def _take_renewed(self, limit: int) -> list[AcquiredRecord]:
-        """The records whose renewal is confirmed, once all renewals have their results."""
+        """Return the records whose renewal is confirmed, once all renewals have their results."""
         if count := sum(len(locked.held) - len(locked.renewed) for locked in self._holding):
             raise InvalidInput(
                 f"the last poll has returned {counted(count, 'record')} without an acknowledgement",
@@ -492,7 +493,8 @@ class ShareConsumerCore:
             session.fetch(request, partitions, partial(self._fetched, session, partitions), now_ms)
 
     def _by_leader(self, now_ms: int) -> dict[int, list[SharePartition]]:
-        """The leaders of the assigned partitions, each with those that can be fetched now."""
+        """Return the leaders of the assigned partitions, each with its partitions that can be
+        fetched now."""
         led: dict[int, list[SharePartition]] = {}
         for tp in sorted(self.membership.owned):
             topic_id, leader = self.exchange.topics[tp.topic].topic_id, self.exchange.leader(tp)

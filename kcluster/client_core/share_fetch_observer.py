@@ -30,7 +30,8 @@ OnResponse = Callable[[list[Acquisition]], None]
 
 
 class ObservedExchange(Exchange):
-    """The exchange of a member that reads one topic."""
+    """An `Exchange` that reports each ShareFetch and its result, for a member that reads one
+    topic."""
 
     def __init__(self, brokers: list[int], on_fetch: Callable[[list[int]], OnResponse]) -> None:
         """`on_fetch` is called with the partitions of each ShareFetch before that is sent. The

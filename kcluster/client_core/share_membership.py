@@ -29,7 +29,8 @@ REASONS: Final = {
 
 
 class _NothingToCommit:
-    """The `Owner` of a share group's partitions. The consumer reads `owned` before each fetch."""
+    """The `RebalanceListener` of a share group member. It does nothing, because the consumer reads
+    `owned` before each fetch."""
 
     def assigned(self, partitions: list[TopicPartition], now_ms: int) -> None:
         pass

@@ -30,20 +30,22 @@ from kcluster.wire.messages import describe_share_group_offsets as so
 
 
 class Start(NamedTuple):
-    """How far a share group is in one partition."""
+    """The start offset and the lag of a share group in one partition."""
 
     offset: int | None
-    """The first record that is neither accepted nor archived. None until the group has read."""
+    """The offset of the first record that is neither accepted nor archived. None until the group
+    has read from the partition."""
     lag: int | None
-    """How many records are neither. None if the broker does not say it (KIP-1226)."""
+    """How many records are neither accepted nor archived. None if the broker does not report it
+    (KIP-1226)."""
 
 
 Starts = dict[TopicPartition, Start]
 
 
 def starts(group: str) -> Operation[Starts]:
-    """The start offsets and the lag of a group, in all partitions for which it has a state. Raises
-    ApiError when the coordinator refuses the group or one of the partitions."""
+    """Return the start offsets and the lag of a group, in all partitions for which it has a state.
+    Raises ApiError when the coordinator refuses the group or one of the partitions."""
     response, _ = yield from at_coordinator(
         GROUPS, group, _request([group]), lambda each: _code(each.groups[0]), is_read_only=True
     )
@@ -56,8 +58,9 @@ def starts(group: str) -> Operation[Starts]:
 
 
 def starts_by_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Starts]]:
-    """The same by the group's name, with one request for many groups of a coordinator. Groups with
-    an error are left out, such as those whose coordinators have moved since they were listed."""
+    """Return the start offsets and the lag of listed groups by name, with one request for many
+    groups of a coordinator. Groups with an error are left out, such as those whose coordinators
+    have moved since they were listed."""
     responses = yield [
         Ask(coordinator, _request(some), timeout_ms=FIRST_TIMEOUT_MS)
         for coordinator, some in in_parts(names_by_coordinator(listed))
@@ -73,7 +76,7 @@ def starts_by_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, St
 
 
 def known(found: Starts) -> dict[TopicPartition, int]:
-    """The start offsets of the partitions that have one."""
+    """Return the start offsets of the partitions that have one."""
     return {tp: each.offset for tp, each in found.items() if each.offset is not None}
 
 
@@ -86,8 +89,8 @@ def _request(groups: list[str]) -> so.DescribeShareGroupOffsetsRequest:
 
 
 def _code(group: so.DescribeShareGroupOffsetsResponseGroup) -> int:
-    """The error of the group, or else that of a partition. A partition that has no leader or no
-    longer exists does not hold up the others."""
+    """Return the error of the group, or else that of a partition. A partition that has no leader or
+    no longer exists does not hold up the others."""
     codes = {part.error_code for _, part in _partitions(group.topics)}
     return group.error_code or min(codes - NOT_THE_LEADER - {ErrorCode.NONE}, default=0)
 

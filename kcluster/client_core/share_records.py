@@ -25,7 +25,7 @@ from kcluster.wire.messages.share_fetch import PartitionData
 from kcluster.wire.records.batches import Record, batches, check_crc, read_sized_parts
 
 END: Final = 1 << 63
-"""Above every offset."""
+"""A value above every offset."""
 
 _OFFSET: Final = attrgetter("offset")
 
@@ -42,7 +42,7 @@ Acquired = AcquiredRecord
 
 
 class Outcome(enum.Enum):
-    """What became of an acknowledgement."""
+    """Whether the broker has stored an acknowledgement."""
 
     CONFIRMED = "confirmed"
     REFUSED = "refused"
@@ -58,11 +58,11 @@ class Acknowledged(msgspec.Struct, frozen=True):
     tp: TopicPartition
     first_offset: int
     last_offset: int
-    """Inclusive."""
+    """The last offset of the range, inclusive."""
     type: AcknowledgeType
     outcome: Outcome
     error: ApiError | None
-    """None if the acknowledgement is confirmed."""
+    """The error of the acknowledgement; None if it is confirmed."""
 
 
 class AcquiredBatches:
@@ -89,8 +89,8 @@ class AcquiredBatches:
         self._records: list[Record] = []
 
     def take(self, limit: int, max_bytes: int) -> tuple[list[AcquiredRecord], int]:
-        """The next records, and the memory of those that were decoded for this. There are at most
-        `limit`, and decoding ends when it has reached `max_bytes`."""
+        """Return the next records, and the memory size of those that this call has decoded. There
+        are at most `limit`, and decoding ends when it has reached `max_bytes`."""
         taken: list[AcquiredRecord] = []
         tp, decoded_bytes = self.tp, 0
         while self.left and len(taken) < limit:

@@ -25,7 +25,7 @@ from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 VERSION: Final = 2
 CLOSES: Final = -1
 EPOCH_MAX: Final = 0x7FFFFFFF
-"""The epoch after this one is 1."""
+"""The highest epoch of a share session. The next one after it is 1."""
 
 SESSION_ERRORS: Final = frozenset(
     {
@@ -45,17 +45,17 @@ NOT_LEADER_OR_FOLLOWER, it may have stored the acknowledgement before it failed.
 
 
 class SharePartition(NamedTuple):
-    """A partition of one topic id. A topic that is created again has other ones."""
+    """A partition together with its topic id, so that it differs from that of a recreated topic."""
 
     topic_id: TopicId
     tp: TopicPartition
 
 
 Ranges = dict[SharePartition, list[tuple[int, int, AcknowledgeType]]]
-"""Acknowledgements: (first offset, last offset, type)."""
+"""The acknowledgements of each partition, as (first offset, last offset, type)."""
 
 ResponseParts = Mapping[SharePartition, Any]
-"""The `PartitionData` of a response."""
+"""The `PartitionData` of each partition in a response."""
 
 
 class ShareSession:
@@ -131,7 +131,8 @@ class ShareSession:
         renews: bool = False,
         closes: bool = False,
     ) -> None:
-        """Send the acknowledgements in `waiting`. `renews`: they are renewals."""
+        """Send the acknowledgements in `waiting`. `renews` says that they are lock renewals, and
+        `closes` ends the session."""
         self.sent, self.waiting = self.waiting, {}
         if closes:
             self.epoch = CLOSES
@@ -144,7 +145,7 @@ class ShareSession:
         self._ask(request, list(self.sent), done, now_ms)
 
     def _batches(self, partition: SharePartition) -> list[sa.AcknowledgementBatch]:
-        """The acknowledgements of a partition in `sent`, in ascending order."""
+        """Return the acknowledgements of a partition in `sent`, in ascending order."""
         found: list[sa.AcknowledgementBatch] = []
         for first, last, kind in sorted(self.sent.get(partition, ())):
             if found and (found[-1].last_offset + 1, *found[-1].acknowledge_types) == (first, kind):

@@ -27,7 +27,7 @@ IN_FLIGHT_MAX: Final = 2
 """At most this many requests of one API are in flight to one broker."""
 
 PRODUCE_BYTES: Final = 4 << 20
-"""The first limit for the batches of one Produce."""
+"""The initial limit for the size of the batches in one Produce request."""
 SHRUNK_BYTES_MIN: Final = 256 << 10
 """Lost requests never lower the limit of a Produce below this."""
 PARTITION_BYTES: Final = 300
@@ -54,8 +54,8 @@ class _Entry(Future[Any]):
 
 class SharedRequests(AdminCore):
     def __init__(self, name: str, brokers: list[int], *, gives_up: bool, hint: str = "") -> None:
-        """`name` stands for the cluster in messages. With `gives_up`, an operation that has waited
-        GIVE_UP_MS for a response gets Stopped with this `hint`."""
+        """`name` is the name of the cluster in messages. With `gives_up`, an operation that has
+        waited GIVE_UP_MS for a response gets OperationStopped with this `hint`."""
         super().__init__(Exchange(brokers, PATIENCE))
         self.name, self.gives_up, self._hint = name, gives_up, hint
         self.exchange.on_metadata = self._described
@@ -73,15 +73,18 @@ class SharedRequests(AdminCore):
         self._coordinators: dict[str, int] = {}
         """The coordinator of each group; NO_LEADER while it is looked up."""
         self._unwritten: dict[TopicPartition, tuple[int, int, int]] = {}
-        """Each partition whose batches fail has the first time, the last time and the error."""
+        """The partitions whose batches fail, each with the times of the first and the last failure,
+        and the error code."""
         self._failing_since_ms: int | None = None
         """The time since which all requests have failed; None after a success."""
 
     def ask(self, api: PartitionApi, tp: TopicPartition, argument: Any = None) -> Future[Any]:
-        """The result is the partition's part of the response. Only that of a Produce may have an
-        error code, and that of a Fetch OFFSET_OUT_OF_RANGE. Other refusals raise Stopped.
+        """Queue a request for one partition, and return a future for its part of the response.
 
-        Operations of any core can wait for the future, after `refresh` has named the topic."""
+        Only the part of a Produce may have an error code, and that of a Fetch OFFSET_OUT_OF_RANGE.
+        Other errors raise OperationStopped. Operations of any core can wait for the future, once
+        `refresh` has been called for the topic.
+        """
         self._waiting.append(entry := _Entry(api, tp, argument, self.now_ms))
         return entry
 
@@ -100,8 +103,8 @@ class SharedRequests(AdminCore):
             yield future
 
     def ensure_same_topic(self, topic: str) -> Operation[None]:
-        """Raise Stopped if the topic was deleted. ListOffsets has no topic ids, so its response
-        may be about a new topic of the same name."""
+        """Raise OperationStopped if the topic was deleted. ListOffsets has no topic ids, so its
+        response may be about a new topic of the same name."""
         yield from self.refresh([topic])
         if stopped := self._deletion(topic):
             raise stopped
@@ -118,7 +121,7 @@ class SharedRequests(AdminCore):
         return self.exchange.cluster_id.encode() if topic_id == ZERO_TOPIC_ID else topic_id
 
     def trouble(self, longer_ms: int) -> str:
-        """Why a request has waited for more than `longer_ms`; empty if none has."""
+        """Return why a request has waited for more than `longer_ms`, or "" if none has."""
         since_ms = self.now_ms - longer_ms
         reasons = [each.why for each in self._waiting if each.asked_ms < since_ms]
         reasons += ["no broker responds" for _, asked_ms in self._refreshes if asked_ms < since_ms]
@@ -261,17 +264,19 @@ class SharedRequests(AdminCore):
         return left
 
     def _learn_limit(self, size: int, *, has_response: bool) -> None:
-        """A broker closes the connection for a request that is too large, and gives no reason:
-        Kafka above `socket.request.max.bytes`, Event Hubs above 1,046,528 bytes ("Apache Kafka
-        client configurations", in its manual). A broker that dies looks the same, so the limit
-        stays near a size that has worked."""
+        """Lower the size limit of Produce requests after a lost one. A broker closes the connection
+        for a request that is too large, and gives no reason: Kafka above
+        `socket.request.max.bytes`, Event Hubs above 1,046,528 bytes ("Apache Kafka client
+        configurations", in its manual). A broker that dies looks the same, so the limit stays near
+        a size that has worked."""
         if has_response:
             self._accepted_bytes = max(self._accepted_bytes, size)
         elif size > (smaller := max(size // 2, self._accepted_bytes * 9 // 10, SHRUNK_BYTES_MIN)):
             self.produce_bytes_max = min(self.produce_bytes_max, smaller)
 
     def _handle_part(self, entry: _Entry, part: Any, code: int, now_ms: int) -> None:
-        """`code` is the error of the whole request, and counts if `part` is None."""
+        """Complete or retry one partition's entry. `code` is the error of the whole request, and
+        counts if `part` is None."""
         api = entry.api
         code = code if part is None else part.error_code
         if api is PRODUCE and code not in DENIALS:

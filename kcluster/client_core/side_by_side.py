@@ -1,4 +1,4 @@
-"""Lets an operation run others side by side, and limits how many do something at a time."""
+"""Lets an operation run other operations concurrently, and limits how many run at a time."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ T = TypeVar("T")
 
 
 def together(operations: Iterable[Operation[T]]) -> Operation[list[T]]:
-    """Run operations side by side, and return their results in order. When one raises an error,
-    this raises it, too, and the later ones go on."""
+    """Run operations concurrently, and return their results in order. When one raises an error,
+    this raises it, too, and the later ones keep running."""
     started, results = [], []
     for operation in operations:
         started.append((yield Start(operation)))

@@ -1,4 +1,4 @@
-"""Admin converts the description of a streams group (KIP-1071) into its tasks and topics here."""
+"""Converts the description of a streams group (KIP-1071) into its tasks and topics, for Admin."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from kcluster.wire.messages.streams_group_heartbeat import TaskIds
 
 
 def topology_of(group: st.DescribedGroup) -> list[r.Subtopology]:
-    """The subtopologies, sorted by their ids."""
+    """Return the subtopologies of a described group, sorted by their ids."""
     parts = group.topology.subtopologies if group.topology is not None else None
     return [
         r.Subtopology(
@@ -31,18 +31,21 @@ def topology_of(group: st.DescribedGroup) -> list[r.Subtopology]:
 
 
 def _by_number(part: st.Subtopology | TaskIds) -> tuple[int, str]:
-    """Kafka Streams numbers its subtopologies, but their ids are strings in the protocol."""
+    """Sort subtopology ids numerically. Kafka Streams numbers them, but the protocol has
+    strings."""
     return len(part.subtopology_id), part.subtopology_id
 
 
 def member_of(
     identity: tuple[str, str | None, str, str], member: st.Member, topology: Sequence[r.Subtopology]
 ) -> r.GroupMember:
-    """`identity` has the first fields of the result."""
+    """Convert a described member to a GroupMember. `identity` has its member id, instance id,
+    client id and host."""
     topics = {each.id: each.reads for each in topology}
 
     def read_by(assignment: st.Assignment) -> list[TopicPartition]:
-        """An active task reads the partition with its number in each topic of its subtopology."""
+        """Return the partitions that the active tasks read. A task reads the partition with its
+        number in each topic of its subtopology."""
         return sorted(
             TopicPartition(topic, index)
             for tasks in assignment.active_tasks

@@ -22,7 +22,8 @@ class TopicPattern:
         on_listed: Callable[[list[str], int], None],
     ) -> None:
         """`on_listed(topics, now_ms)` is called with the sorted names of the matching topics, at
-        once and then every `Timeouts.pattern_ms`. The exchange follows all of them."""
+        once and then every `Timeouts.pattern_ms`. The exchange tracks the metadata of all of
+        them."""
         self._exchange = exchange
         self._pattern = pattern
         self._on_listed = on_listed

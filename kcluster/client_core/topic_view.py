@@ -27,9 +27,9 @@ class TopicView:
     so since the topic was last seen."""
     topic_id: bytes = ZERO_TOPIC_ID
     leaders: dict[int, Leader] = field(default_factory=dict)
-    """By partition index."""
+    """The leader of each partition, by partition index."""
     described: dict[int, MetadataResponsePartition] = field(default_factory=dict)
-    """By partition index."""
+    """The entry of each partition in the last Metadata response, by partition index."""
     partitions_at_first: int | None = None
     """The number of partitions in the first response about this topic; 0 if it did not exist."""
 

@@ -2,7 +2,7 @@
 
     RETRY   the coordinator is moving or busy: the request is sent again
     ABORT   the transaction can only be aborted. The producer can begin another one
-    STOP    the producer cannot go on
+    STOP    the producer cannot continue
 
 The tables agree with TransactionManager.java of Apache Kafka 4.3 (KIP-98, KIP-360, KIP-1050).
 """
@@ -84,12 +84,12 @@ REPEATABLE: Final = FENCED | {
     ErrorCode.ILLEGAL_GENERATION,
     ErrorCode.UNKNOWN_MEMBER_ID,
 }
-"""Why a transaction was aborted that may succeed when it is run again. After other errors, such as
-MESSAGE_TOO_LARGE, the same records would be refused again."""
+"""The errors after which an aborted transaction may succeed when it is run again. After other
+errors, such as MESSAGE_TOO_LARGE, the same records would be refused again."""
 
 
 def after(request: type[Message], code: ErrorCode) -> Then:
-    """What to do when this request was refused with `code`."""
+    """Return what to do after this type of request was refused with `code`."""
     if code in RETRIABLE:
         return Then.RETRY
     if request in STOPPED_BY:

@@ -34,7 +34,8 @@ class GroupMember:
 
     group: str
     member_id: str = ""
-    """Empty, with generation -1, for a consumer that is no member and only commits offsets."""
+    """The member id. It is empty, with generation -1, for a consumer that is no member and only
+    commits offsets."""
     generation: int = -1
     instance_id: str | None = None
 

@@ -39,8 +39,9 @@ But it must not be above the cluster's `transaction.max.timeout.ms`, and Apache 
 it how long the coordinator may take to store the new epoch (`TransactionStateManager`)."""
 
 PARTITIONS_PER_REQUEST: Final = 500
-"""Each may have thousands of producers, and other clients wait while a broker describes them.
-Kafka's `TransactionsCommand` has the same limit."""
+"""The most partitions in one DescribeProducers request. Each may have thousands of producers, and
+other clients wait while a broker describes them. Kafka's `TransactionsCommand` has the same
+limit."""
 
 OPEN_STATES: Final = frozenset({"Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"})
 

@@ -1,4 +1,4 @@
-"""Records that brokers do not acknowledge (acks=0): learns when they have been received.
+"""Finds out when brokers have received records that they do not acknowledge (acks=0).
 
 A broker processes the requests of a connection in order. So after the records, the producer sends a
 small Metadata request, and its response shows that the broker has received them.
@@ -27,18 +27,18 @@ class Unacknowledged:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether `confirm` was called and some records are not known to have been received."""
+        """Whether `request_confirmation` was called and some records are not known to have been
+        received."""
         return bool(self._asked or (self._is_wanted and self._brokers))
 
     def sent(self, broker: int, now_ms: int) -> None:
-        """Records were sent to this broker."""
         self._brokers.add(broker)
         if now_ms - self._refreshed_at_ms >= REFRESH_MS:
             self._refreshed_at_ms = now_ms
             self._exchange.refresh(now_ms)
 
     def confirm(self) -> None:
-        """Learn whether all records have been received, in the next `pump`."""
+        """Make the next `pump` check whether the brokers have received all records."""
         self._is_wanted = True
 
     def pump(self, now_ms: int) -> None:

@@ -1,9 +1,9 @@
-"""What a client waits for: each request that failed and will be repeated.
+"""Tracks what a client is waiting for: the requests that have failed and will be retried.
 
-    state machine: request refused or lost --note--> Waits <--end-- response arrived
+    state machine: request refused or lost --record_failure--> RetryWaits <--end-- response arrived
 
-A state machine calls `note` each time it postpones something. `explanation.py` makes sentences of
-that for the user.
+A state machine calls `record_failure` each time it postpones something. `explanation.py` makes
+sentences of that for the user.
 """
 
 from __future__ import annotations
@@ -41,8 +41,8 @@ class Waits:
     def note(
         self, subject: Subject, now_ms: int, code: ErrorCode = ErrorCode.NONE, why: str = ""
     ) -> int:
-        """A request about this subject has failed, and will be repeated. Returns for how long the
-        client has waited for it, in ms.
+        """Record that a request about this subject has failed and will be retried. Returns for how
+        long the client has waited for it, in ms.
 
         `code` is NONE if there was no response. `why` explains more than the code, if given."""
         wait = self.open.get(subject)
@@ -53,16 +53,17 @@ class Waits:
         return now_ms - wait.since_ms
 
     def extend(self, subject: Subject, until_ms: int) -> None:
-        """The request that was just noted will be repeated only at this time."""
+        """Keep the wait for this subject open until its retry, which is only due at `until_ms`."""
         self.open[subject].last_ms = until_ms
 
     def end(self, subject: Subject) -> None:
-        """A request about this subject has succeeded. On the hot path, callers check first that
-        `open` is not empty."""
+        """End the wait for this subject, because a request about it has succeeded. On the hot path,
+        callers check first that `open` is not empty."""
         self.open.pop(subject, None)
 
     def longer_than(self, wait_ms: int, now_ms: int) -> tuple[Subject, Wait] | None:
-        """The first subject for which the client has been waiting for `wait_ms`, and still is."""
+        """Return the first subject for which the client has been waiting for `wait_ms`, and still
+        is."""
         for subject, wait in list(self.open.items()):
             if now_ms - wait.last_ms > GAP_MS:
                 del self.open[subject]

@@ -14,7 +14,7 @@ AsyncCluster has the same methods, as coroutines. The files:
     description   the options, the file and the defaults of a start, merged and checked
     starting      starts and fills the cluster of a description
     clients       its methods about clients and users
-    breaking      its methods that break and repair it
+    fault_methods its methods that inject faults and repair it
     copying       its method that copies topics from or to another cluster
     waiting       its methods that wait for a state; `timeout` has their error
     maintenance   its methods that restart, add and remove brokers, and move replicas
@@ -29,7 +29,7 @@ AsyncCluster has the same methods, as coroutines. The files:
     roles         finds the broker with a role, such as the leader of a partition
     faults        breaks parts of a cluster whose processes keep running
     chaos         breaks it by a scenario
-    of_run        the environment with which a program of the user finds it
+    program_env   the environment with which a program of the user finds it
     unclosed      warns of a cluster that was not closed
     asynchronous  AsyncCluster and AsyncTopic
 """

@@ -4,7 +4,7 @@
         orders = await cluster.topic("orders", partitions=3)
         await cluster.kill(leader_of="orders-0")
 
-Each call runs in a thread, so that the event loop and other calls go on meanwhile.
+Each call runs in a thread, so that the event loop and other calls continue meanwhile.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ T = TypeVar("T")
 
 
 class _Calls:
-    """Runs calls in threads."""
+    """Runs blocking calls in a thread pool, so that coroutines can await them."""
 
     def __init__(self) -> None:
         self._threads = ThreadPoolExecutor(CALLS_MAX, "kcluster")
@@ -83,7 +83,7 @@ class _Attribute(Generic[T]):
 def _of_cluster(
     method: Callable[Concatenate[Cluster, P], T],
 ) -> Callable[Concatenate[AsyncCluster, P], Coroutine[Any, Any, T]]:
-    """Make a coroutine method of a method of `Cluster`."""
+    """Turn a method of `Cluster` into a coroutine method."""
 
     @functools.wraps(method)
     async def call(self: AsyncCluster, /, *args: P.args, **given: P.kwargs) -> T:
@@ -97,8 +97,8 @@ def _of_cluster(
 def _cancellable(
     method: Callable[Concatenate[Cluster, P], T],
 ) -> Callable[Concatenate[AsyncCluster, P], Coroutine[Any, Any, T]]:
-    """Like `_of_cluster`, for a method that reads `IS_CANCELLED`. A cancelled call waits until the
-    method has ended, so that nothing is written afterwards."""
+    """Like `_wrap_cluster_method`, for a method that reads `IS_CANCELLED`. A cancelled call waits
+    until the method has ended, so that nothing is written afterwards."""
 
     @functools.wraps(method)
     async def call(self: AsyncCluster, /, *args: P.args, **given: P.kwargs) -> T:
@@ -121,7 +121,7 @@ def _cancellable(
 def _of_topic(
     method: Callable[Concatenate[Topic, P], T],
 ) -> Callable[Concatenate[AsyncTopic, P], Coroutine[Any, Any, T]]:
-    """Make a coroutine method of a method of `Topic`."""
+    """Turn a method of `Topic` into a coroutine method."""
 
     @functools.wraps(method)
     async def call(self: AsyncTopic, /, *args: P.args, **given: P.kwargs) -> T:
@@ -133,7 +133,7 @@ def _of_topic(
 def _of_faults(
     method: Callable[Concatenate[Faults, P], BegunFault],
 ) -> Callable[Concatenate[AsyncFaults, P], Coroutine[Any, Any, AsyncBegunFault]]:
-    """Make a coroutine method of a method of `Faults`."""
+    """Turn a method of `Faults` into a coroutine method."""
 
     @functools.wraps(method)
     async def call(self: AsyncFaults, /, *args: P.args, **given: P.kwargs) -> AsyncBegunFault:
@@ -153,7 +153,7 @@ class AsyncCluster:
 
     @functools.cached_property
     def _cluster(self) -> Cluster:
-        """The start of the cluster replaces this attribute."""
+        """Raise UsageError. Once the cluster has started, the `Cluster` replaces this attribute."""
         raise UsageError("this AsyncCluster has not started", "it starts with `async with`")
 
     @classmethod
@@ -166,7 +166,7 @@ class AsyncCluster:
     @classmethod
     @contextmanager
     def of(cls, cluster: Cluster) -> Iterator[AsyncCluster]:
-        """The coroutines for a cluster that runs already, and that goes on after the `with`
+        """Wrap a running `Cluster` in an `AsyncCluster`. The cluster keeps running after the `with`
         block."""
         self = cls()
         self._cluster = cluster
@@ -198,7 +198,7 @@ class AsyncCluster:
 
     @property
     def fault(self) -> AsyncFaults:
-        """Breaks parts of the cluster whose processes keep running."""
+        """The methods that inject network, request and disk faults."""
         return AsyncFaults(self._cluster.fault, self._calls)
 
     async def heal(self, *faults: AsyncBegunFault) -> None:
@@ -210,21 +210,22 @@ class AsyncCluster:
         return self._cluster.client_settings(user)
 
     def producer(self, **settings: Any) -> AsyncProducer:
-        """A new `kcluster.client.AsyncProducer` for this cluster, with these arguments."""
+        """Return a new `kcluster.client.AsyncProducer` for this cluster, with these arguments."""
         return AsyncProducer(**self._cluster.destination(settings), **settings)
 
     def consumer(self, topics: str | Iterable[str] = (), **settings: Any) -> AsyncConsumer:
-        """A new `kcluster.client.AsyncConsumer` for this cluster, with these arguments."""
+        """Return a new `kcluster.client.AsyncConsumer` for this cluster, with these arguments."""
         return AsyncConsumer(topics=topics, **self._cluster.destination(settings), **settings)
 
     def share_consumer(self, topics: str | Iterable[str], **settings: Any) -> AsyncShareConsumer:
-        """A new `kcluster.client.AsyncShareConsumer` for this cluster, with these arguments."""
+        """Return a new `kcluster.client.AsyncShareConsumer` for this cluster, with these
+        arguments."""
         from kcluster.client.async_share_consumer import AsyncShareConsumer  # noqa: PLC0415 - rare
 
         return AsyncShareConsumer(topics=topics, **self._cluster.destination(settings), **settings)
 
     def admin(self, **settings: Any) -> AsyncAdmin:
-        """A new `kcluster.client.AsyncAdmin` for this cluster, with these arguments."""
+        """Return a new `kcluster.client.AsyncAdmin` for this cluster, with these arguments."""
         return AsyncAdmin(**self._cluster.destination(settings), **settings)
 
     async def topic(
@@ -303,7 +304,7 @@ class AsyncFaults:
 
 
 class AsyncBegunFault:
-    """A fault that was begun. See `BegunFault`."""
+    """A fault that was injected into an `AsyncCluster`. See `BegunFault`."""
 
     def __init__(self, fault: BegunFault, calls: _Calls) -> None:
         self.number = fault.number
@@ -324,7 +325,7 @@ class AsyncBegunFault:
         return await self._calls.run(self.begun.wait, count, timeout)
 
     async def heal(self) -> None:
-        """End it. Does nothing when it has ended already."""
+        """End the fault. Does nothing when it has ended already."""
         await self._calls.run(self.begun.heal)
 
     async def __aenter__(self) -> Self:

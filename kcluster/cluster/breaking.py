@@ -1,4 +1,4 @@
-"""The methods of `Cluster` that break it and repair it."""
+"""The methods of `Cluster` that inject faults and repair the cluster."""
 
 from __future__ import annotations
 
@@ -43,18 +43,20 @@ _NO_ROLES: Final = KillOptions.__optional_keys__ - Role.__optional_keys__
 
 
 class Killed(msgspec.Struct, frozen=True):
-    """What a kill has caused."""
+    """The result of `Cluster.failover`: the killed processes and the steps of the failover."""
 
     ids: list[int]
     """The processes that were killed."""
     steps: list[Step]
-    """The steps until that of `wait`. Each has its `event`, and the `ms` since the kill."""
+    """The steps of the failover, up to the one that `wait` names. Each has its `event`, and the
+    `ms` since the kill."""
     lost: int | None = None
-    """With `pause_followers`, how many records the leader has cut from its log afterwards."""
+    """With `pause_followers`, how many records the leader has truncated from its log afterwards."""
 
 
 class BreakingMethods(RunningCluster):
-    """Each method returns when the supervisor has done it."""
+    """The methods of `Cluster` that kill, pause, stop and start processes, and inject faults. Each
+    returns when the supervisor has carried it out."""
 
     _scenarios: tuple[Chaos, ...] = ()
     """The scenarios that `chaos` has started since the last repair or reset."""
@@ -72,7 +74,7 @@ class BreakingMethods(RunningCluster):
     def failover(
         self, broker: int | None = None, *more: int, **options: Unpack[KillOptions]
     ) -> Killed:
-        """Do what `kill` does, and return what that has caused, as in
+        """Kill processes as `kill` does, and return the steps of the failover, as in
         `failover(leader_of="orders-0", wait="elected").steps`."""
         for name, kind in (("random", bool), ("signal", str), ("wait", str)):
             if not isinstance(value := options.get(name, kind()), kind):
@@ -128,7 +130,7 @@ class BreakingMethods(RunningCluster):
     def start(
         self, broker: int | None = None, *, timeout: float = 30, **role: Unpack[Role]
     ) -> list[int]:
-        """Start a process that has ended, or all of them. Returns when they serve requests.
+        """Start a process that has exited, or all of them. Returns when they serve requests.
 
         A leader or coordinator loses its role when it ends, so name it by its id."""
         return self._repair(broker, role, ENDED, partial(c.Start, timeout_ms=round(timeout * 1000)))
@@ -139,7 +141,7 @@ class BreakingMethods(RunningCluster):
 
     @property
     def fault(self) -> Faults:
-        """Breaks parts of the cluster whose processes keep running."""
+        """The methods that inject network, request and disk faults."""
         return Faults(lambda: nullcontext(self._control))
 
     def heal(self, *faults: BegunFault) -> None:
@@ -162,9 +164,9 @@ class BreakingMethods(RunningCluster):
     ) -> Chaos:
         """Break the cluster by a scenario of `kcluster chaos ls` or a file, for `duration` seconds.
         Returns at once, or raises UsageError if the scenario cannot begin. If fewer than
-        `min_faults` faults strike, its end raises UsageError; `report` has the verdict anyway.
-        `repair` and `reset` end the scenario. If the program exits first, the process of the
-        scenario repairs the cluster and exits."""
+        `min_faults` faults are triggered, its end raises UsageError; `report` has the verdict
+        anyway. `repair` and `reset` end the scenario. If the program exits first, the process of
+        the scenario repairs the cluster and exits."""
         scenario_run = Chaos(self.name, scenario, duration, seed, min_faults)
         self._scenarios += (scenario_run,)
         return scenario_run

@@ -1,4 +1,4 @@
-"""`cluster.chaos`: breaks the cluster by a scenario, while the program goes on.
+"""`cluster.chaos`: injects the faults of a scenario while the program keeps running.
 
     with cluster.chaos("split", min_faults=1) as chaos:
         run_my_service(cluster.bootstrap)
@@ -27,8 +27,8 @@ from kcluster.errors import InvalidInput, KclusterError, NotRunning, Unhealthy
 from kcluster.supervisor_client.find import holder, recorded_cluster
 
 SEEN_MS: Final = 250
-"""`faults_struck` counts a fault after this time, so that the report has it too when the block
-ends at once. The worker checks only from time to time whether it is still to run."""
+"""`faults_struck` counts a fault only after this delay, so that the report has it too if the block
+ends at once. The worker checks only periodically whether it should stop."""
 
 
 RUNNER: Final = "kcluster.tools.chaos.scenarios.run.run_scenario_to_json"
@@ -49,7 +49,8 @@ class ScenarioOptions(msgspec.Struct, frozen=True, kw_only=True):
     shares_stdout: bool = True
     """If false, the standard output of the program goes to standard error."""
     duration_ms: int | None = None
-    """None lasts until the program ends, and without a program as long as the scenario says."""
+    """How long the run lasts. With None, it lasts until the program exits, and without a program as
+    long as the scenario says."""
     min_faults: int = 0
     acks: int = -1
     command: str = ""
@@ -61,7 +62,7 @@ def random_seed() -> int:
 
 
 class Chaos:
-    """A scenario that runs."""
+    """A running chaos scenario, as `Cluster.chaos` returns it."""
 
     def __init__(
         self,
@@ -105,7 +106,8 @@ class Chaos:
             raise self._error
 
     def _follow_worker(self) -> None:
-        """The first progress of the worker says that the scenario has begun."""
+        """Wait for the worker's report. Its first progress message says that the scenario has
+        begun."""
         try:
             self.report = self._worker.result(lambda _: self._has_begun.set())
         except KclusterError as error:
@@ -115,8 +117,8 @@ class Chaos:
 
     @property
     def faults_struck(self) -> int:
-        """How many faults have struck so far. When the scenario has ended, it raises UsageError as
-        `wait` does, so that a loop does not wait for faults that cannot come."""
+        """How many faults have been triggered so far. When the scenario has ended, it raises
+        UsageError as `wait` does, so that a loop does not wait for faults that cannot come."""
         from kcluster.observe.fault_history import count_struck  # noqa: PLC0415 - rarely needed
         from kcluster.processes.datadir.journal import read_events  # noqa: PLC0415
 
@@ -127,9 +129,9 @@ class Chaos:
 
     def wait(self) -> dict[str, Any]:
         """Wait until the duration of the scenario is over. Returns the report, and warns if no
-        fault struck. Raises UsageError when the scenario could not run. Unless a record was lost,
-        it also does so when fewer than `min_faults` struck, when a step names what does not exist,
-        and when all steps failed."""
+        fault was triggered. Raises UsageError when the scenario could not run. Unless a record was
+        lost, it also does so when fewer than `min_faults` were triggered, when a step names what
+        does not exist, and when all steps failed."""
         report = self._await_report()
         if report["failed_steps"] and report["verdict"] == "incomplete":
             raise Unhealthy("steps of the scenario failed", "\n".join(report["failed_steps"]))

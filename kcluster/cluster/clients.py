@@ -23,9 +23,9 @@ class ClientMethods(RunningCluster):
     """Creates users, ACLs and clients, and has the settings for clients of other libraries."""
 
     def client_settings(self, user: str | None = None) -> ClientSettings:
-        """The settings for clients of other libraries, such as `Producer(settings.librdkafka)`
-        of confluent-kafka. If clients have to authenticate, they do so as `user`, by default
-        `admin`."""
+        """Return the settings for clients of other libraries, such as
+        `Producer(settings.librdkafka)` of confluent-kafka. If clients have to authenticate, they do
+        so as `user`, by default `admin`."""
         return client_settings(self.directory, self._file(), user)
 
     @checked
@@ -61,37 +61,38 @@ class ClientMethods(RunningCluster):
         group: str | None = None,
         transactional_id: str | None = None,
     ) -> None:
-        """Create an ACL that denies a user something, as `allow` allows it."""
+        """Create an ACL that denies an operation to a user. The arguments are those of `allow`."""
         names = {"topic": topic, "group": group, "transactional_id": transactional_id}
         security.create_acl(self.own_admin, user, operation, Permission.DENY, names)
 
     @checked
     def show_certificate(self, kind: str) -> None:
-        """Let the brokers show another certificate to new connections: "expired", "wrong-host",
+        """Make the brokers present another certificate to new connections: "expired", "wrong-host",
         "other-ca" or "good"."""
         security.show_certificate(self.security_dir, self._file(), kind)
 
     def producer(self, **settings: Any) -> Producer:
-        """A new `kcluster.client.Producer` for this cluster, with these arguments."""
+        """Return a new `kcluster.client.Producer` for this cluster, with these arguments."""
         return Producer(**self.destination(settings), **settings)
 
     def consumer(self, topics: str | Iterable[str] = (), **settings: Any) -> Consumer:
-        """A new `kcluster.client.Consumer` for this cluster, with these arguments."""
+        """Return a new `kcluster.client.Consumer` for this cluster, with these arguments."""
         return Consumer(topics=topics, **self.destination(settings), **settings)
 
     def share_consumer(self, topics: str | Iterable[str], **settings: Any) -> ShareConsumer:
-        """A new `kcluster.client.ShareConsumer` for this cluster, with these arguments."""
+        """Return a new `kcluster.client.ShareConsumer` for this cluster, with these arguments."""
         from kcluster.client.share_consumer import ShareConsumer  # noqa: PLC0415 - rarely needed
 
         return ShareConsumer(topics=topics, **self.destination(settings), **settings)
 
     def admin(self, **settings: Any) -> Admin:
-        """A new `kcluster.client.Admin` for this cluster, with these arguments."""
+        """Return a new `kcluster.client.Admin` for this cluster, with these arguments."""
         return Admin(**self.destination(settings), **settings)
 
     def destination(self, settings: Mapping[str, Any]) -> dict[str, Any]:
-        """Where a client with these arguments connects. In a cluster with any security, it may do
-        everything, like kcluster's commands, unless it has a `user`."""
+        """Return the arguments that connect a client with these `settings` to this cluster. In a
+        cluster with any security, it may do everything, like kcluster's commands, unless it has a
+        `user`."""
         if self.security == Security() and "user" not in settings:
             return {"where": self.bootstrap}
         return {"cluster": self.name}

@@ -47,9 +47,9 @@ _warn = logging.getLogger("kcluster.cluster").warning
 
 
 class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
-    """A cluster of this program. It runs when the constructor returns. It ends with `close`, at the
-    end of a `with` block, or when this process ends in any way. Its data is then deleted, unless
-    `directory` was given.
+    """A local cluster that belongs to this program. It runs when the constructor returns. It ends
+    with `close`, at the end of a `with` block, or when this process exits in any way. Its data is
+    then deleted, unless `directory` was given.
 
     Several threads can use it at the same time, and forked child processes, which cannot end
     it. Timeouts are in seconds. Methods that take a process accept the id of a broker, or a
@@ -109,8 +109,8 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
     """The address at which the Prometheus metrics are served, if `metrics` has given a port."""
 
     _content: Content | None = None
-    """What this object has filled the cluster with. If another process has started the cluster,
-    its files are read anew for each reset."""
+    """The topics, users and so on that this object has created in the cluster. If another process
+    has started the cluster, its files are read again for each reset."""
 
     _is_owner = True
     """Whether the cluster was started by this object, and ends with it."""
@@ -251,8 +251,8 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
 
     def repair(self, timeout: float | None = None) -> None:
         """End all faults, start all processes, and wait until all replicas are in sync. Topics,
-        records, groups and settings stay, so clients can go on. `timeout` limits each start and the
-        wait for the replicas."""
+        records, groups and settings stay, so clients can continue. `timeout` limits each start and
+        the wait for the replicas."""
         self._end_faults(timeout)
         self.wait_for_isr(timeout=timeout)
         Origin.of(self.directory).save(self.directory)  # The next report of events begins here.
@@ -356,8 +356,8 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
 
     def restore(self, snapshot: str) -> None:
         """Bring the cluster back to the state of a snapshot, which can be used again. Clients lose
-        their connections, and go on in the restored cluster. Only producers with a transactional id
-        have to be created anew. No other thread may use this object meanwhile."""
+        their connections, and continue in the restored cluster. Only producers with a transactional
+        id have to be created anew. No other thread may use this object meanwhile."""
         self._forget()
         self._control.command(c.RestoreSnapshot(snapshot))
 

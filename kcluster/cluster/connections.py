@@ -1,7 +1,7 @@
 """The connections of a `Cluster`: to its supervisor and its servers, and two Kafka clients.
 
-A connection belongs to one thread. So each thread that uses a `Cluster` has `Connections` of its
-own, and one thread can kill a broker while another one waits for a record.
+A connection belongs to one thread. So each thread that uses a `Cluster` has `ThreadConnections` of
+its own, and one thread can kill a broker while another one waits for a record.
 """
 
 from __future__ import annotations

@@ -55,7 +55,7 @@ class CopyMethods(RunningCluster):
         Returns the plan and the result, whose `notes` have the warnings. Raises UsageError if a
         cluster fails, the plan has a refusal, or `follow_until` ends the copy before it has caught
         up, and CheckFailed if the clusters differ afterwards. With `check=False`, refusals and
-        differences only stand in the report.
+        differences are only listed in the report.
 
         Cancelling `AsyncCluster.copy` completes a copy that follows and has caught up; any other
         saves its position. The task raises CancelledError only then, so nothing is written

@@ -1,4 +1,4 @@
-"""Description: all that is known of a cluster before it starts.
+"""`ClusterSpec` has all that is known of a cluster before it starts.
 
 `kcluster up`, `run`, `test-app`, `chaos run`, the pytest plugin and `Cluster` make one, and give it
 to `starting.start`. This module imports little, because `up` needs it while the supervisor starts.
@@ -56,13 +56,15 @@ def new_topic(text: str) -> tuple[str, int, int]:
 
 
 class Description(msgspec.Struct, kw_only=True):
-    """The fields are the arguments of `Cluster` and the options of `kcluster up`. The constructor
-    adds what the project's file says, and raises UsageError for what is not possible. None keeps
-    the setting of an existing cluster, and stands for the default in a new one."""
+    """The settings with which a cluster is started. The fields are the arguments of `Cluster` and
+    the options of `kcluster up`. The constructor adds what the project's file says, and raises
+    UsageError for what is not possible. None keeps the setting of an existing cluster, and stands
+    for the default in a new one."""
 
     name: str
     reader: Reader = "python"
-    """In whose words an error names the options."""
+    """The caller, such as `up` or Python code. Errors name the options as this caller spells
+    them."""
     warn: Callable[[str], Any]
     """Gets a sentence about each option or table that has no effect."""
     brokers: int | None = None
@@ -100,7 +102,8 @@ class Description(msgspec.Struct, kw_only=True):
     detached: bool = False
     timeout: float = 30.0
     content: Content | None = None
-    """The constructor sets this to what the cluster is filled with, unless that is nothing."""
+    """The topics, users, schemas and so on to create in the cluster; None if there are none. The
+    constructor sets it."""
 
     def __post_init__(self) -> None:
         with worded_for(self.reader):
@@ -135,7 +138,7 @@ class Description(msgspec.Struct, kw_only=True):
             self.schemas, self.schema_registry = path, True
 
     def _read_file(self) -> None:
-        """Take from the file what no option has set."""
+        """Take the settings that no option has set from the project's file."""
         if (file := self.file) is True:
             file = Path(PROJECT_FILE).is_file() and PROJECT_FILE
             if self.reader == "python" and (note := unused_parent_file()):
@@ -198,7 +201,8 @@ class Description(msgspec.Struct, kw_only=True):
 
     @property
     def records(self) -> dict[str, list[Input]]:
-        """The records of the file by their topics. A change of the result changes the file's."""
+        """The seed records of the project's file, by topic. This is not a copy, so callers can
+        change them."""
         return self.content.projects[-1].records if self.content else {}
 
     @property

@@ -1,4 +1,4 @@
-"""`cluster.fault`: breaks a part of a cluster whose processes keep running.
+"""`cluster.fault`: injects network, request and disk faults into a running cluster.
 
     with cluster.fault.link(1, 2):
         ...                          # brokers 1 and 2 do not hear each other
@@ -28,7 +28,7 @@ from kcluster.wire.bus.faults import ActiveFault, ClientFault, DiskFault, Fault,
 from kcluster.wire.bus.request_fault import RequestFault
 
 Command: TypeAlias = Callable[[c.Command], c.Done]
-"""Has the supervisor carry out a command."""
+"""A function that sends a command to the supervisor, and returns its result."""
 
 Side: TypeAlias = int | str | Iterable[int | str]
 """One side of a link: a broker id, "coordinator", "all", or several of them."""
@@ -37,7 +37,7 @@ POLL_S: Final = 0.01
 
 
 class BegunFault:
-    """A fault that a method of `cluster.fault` has begun."""
+    """A fault that a method of `cluster.fault` has injected."""
 
     def __init__(self, shown: ActiveFault, command: Command) -> None:
         self.number = shown.number
@@ -51,18 +51,19 @@ class BegunFault:
 
     @property
     def is_active(self) -> bool:
-        """Whether it has neither ended nor been healed."""
+        """Whether the fault has neither ended nor been healed."""
         return self._command(c.DescribeFault(self.number)).is_active
 
     @property
     def struck(self) -> int:
-        """How many requests have met it, also after its end. A late request counts from the start
-        of its delay. Raises InvalidInput unless it is a request fault."""
+        """How many requests have triggered the fault, also after its end. A late request counts
+        from the start of its delay. Raises InvalidInput unless it is a request fault."""
         return self._strikes()[0]
 
     def wait(self, count: int = 1, timeout: float = 30.0) -> list[str]:
-        """Wait until `count` requests have met it, and return the first 20 client ids of all that
-        have. Raises ClusterTimeout after `timeout`, and at once when the fault has ended before."""
+        """Wait until `count` requests have triggered the fault, and return the first 20 client ids
+        of all that have. Raises ClusterTimeout after `timeout`, and at once when the fault has
+        ended before."""
         deadline = clock.monotonic() + timeout
         while True:
             struck, client_ids, is_active = self._strikes()
@@ -85,7 +86,7 @@ class BegunFault:
         return shown.struck, shown.client_ids, done.is_active
 
     def heal(self) -> None:
-        """End it. Does nothing when it has ended already."""
+        """End the fault. Does nothing when it has ended already."""
         self._command(c.Heal([self.number]))
 
     def __enter__(self) -> Self:
@@ -108,7 +109,7 @@ class Faults:
             return control.command(command)
 
     def active(self) -> list[BegunFault]:
-        """Return the faults that are active, whoever has begun them."""
+        """Return the faults that are active, whoever has injected them."""
         with self._connect() as control:
             return [BegunFault(shown, self._command) for shown in control.describe().faults]
 

@@ -22,8 +22,9 @@ REASSIGN_S: Final = 600.0
 
 
 class MaintenanceMethods(RunningCluster):
-    """Clients can continue during each of these methods. Timeouts are in seconds, and a throttle is
-    in bytes per second to and from each broker; 0 and None mean no throttle."""
+    """The methods of `Cluster` for restarts, new and removed brokers, and reassignments. Clients
+    can continue during each of these methods. Timeouts are in seconds, and a throttle is in bytes
+    per second to and from each broker; 0 and None mean no throttle."""
 
     _unawaited_moves: Sequence[Move] = ()
     """The moves that `reassign` has started without waiting for them."""

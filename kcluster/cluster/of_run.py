@@ -1,6 +1,6 @@
-"""The environment with which a program of the user finds its cluster.
+"""Sets and reads the environment variables with which a user's program finds its cluster.
 
-It has the variable `VARIABLE`, which the pytest plugin reads. So the tests and the application that
+They include `VARIABLE`, which the pytest plugin reads. So the tests and the application that
 they start use the same cluster.
 """
 

@@ -24,7 +24,7 @@ class ProcessConnections:
     """The attributes that hold a connection, in the order in which they are closed."""
 
     def __init__(self, connect: Callable[[], ControlClient]) -> None:
-        """`connect` connects to the supervisor."""
+        """Open no connection yet. `connect` is the function that connects to the supervisor."""
         self.connect: Final = connect
 
     @classmethod

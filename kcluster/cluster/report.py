@@ -1,4 +1,4 @@
-"""The text about a cluster that belongs to the report of a failed test."""
+"""Describes the state and the events of a cluster, for the report of a failed test."""
 
 from __future__ import annotations
 
@@ -13,15 +13,16 @@ from kcluster.errors import KclusterError
 from kcluster.observe.snapshot import ClusterSnapshot
 
 EVENTS_MAX: Final = 30
-"""How many events a report has: the kills and faults, and the last of the others."""
+"""The maximum number of events in a report. Kills and faults are kept first, then the newest
+others."""
 
 PARTITIONS_MAX: Final = 30
-"""How many partitions a report has."""
+"""The maximum number of partitions in a report."""
 
 
 def report_lines(cluster: RunningCluster, since_ns: int, copies: Path | None) -> list[str]:
-    """The state of the cluster, and its events since a monotonic time. The log files are copied
-    into the directory `copies`, so that they outlast the cluster."""
+    """Return the state of the cluster, and its events since a monotonic time. The log files are
+    copied into the directory `copies`, so that they outlast the cluster."""
     try:
         lines = list(_state(cluster.status()))
     except KclusterError as error:
@@ -49,7 +50,7 @@ def report_lines(cluster: RunningCluster, since_ns: int, copies: Path | None) ->
 
 
 def _state(status: ClusterSnapshot) -> Iterator[str]:
-    """The processes and the partitions, without those of internal topics."""
+    """Yield lines about the problems, faults, processes and partitions, without internal topics."""
     yield from status.problems or ["the cluster has no problem"]
     yield from (f"fault {each.number}: {each.target}: {each.effect}" for each in status.faults)
     yield f"coordinator  {status.coordinator.state}"

@@ -7,7 +7,7 @@
     configs of brokers and groups, quotas       have their defaults again
     ACLs, users and certificates                are those of a new cluster
 
-A consumer that still runs joins its group again, which then exists anew.
+A consumer that still runs joins its group again, which is thereby created again.
 """
 
 from __future__ import annotations
@@ -39,7 +39,8 @@ POLL_S: Final = 0.01
 
 
 def reset(image: ClusterImage, admin: Admin, settings: Settings) -> None:
-    """Delete what `image` has beyond a new cluster, which starts with `settings`."""
+    """Delete the topics, changed configs, quotas and ACLs in `image`. `settings` are those with
+    which the cluster was started."""
     if image.topics:
         admin.delete_topics(*sorted(image.topics))
     for (resource, name), configs in sorted(image.configs.items()):
@@ -79,10 +80,10 @@ def consumers_warning(clients: Callable[[], Mapping[int, list[ClientConnection]]
 def topic_exists(
     name: str, partitions: int, clients: Mapping[int, list[ClientConnection]]
 ) -> UsageError:
-    """The error for a topic that has another number of `partitions` than a test wants.
+    """Return the error for a topic that has another number of `partitions` than a test wants.
 
     A test that begins with a reset has no such topic. Often a client of an earlier test still reads
-    the deleted one, and has thereby created it anew. So the error names the connected `clients`,
+    the deleted one, and has thereby created it again. So the error names the connected `clients`,
     which are listed for each broker."""
     why = f"it has {counted(partitions, 'partition')}"
     found = sorted({client_text(client) for each in clients.values() for client in each})

@@ -85,7 +85,7 @@ def followers_of(
 
 
 def check_one(**given: object) -> None:
-    """Raises ArgumentError unless exactly one of these arguments is given, and none is unknown."""
+    """Raise ArgumentError unless exactly one of these arguments is given, and none is unknown."""
     unknown = sorted(given.keys() - {"broker", *Role.__annotations__})
     named = unknown or [
         name for name, value in given.items() if value is not None and value is not False

@@ -1,4 +1,4 @@
-"""RunningCluster: reaches the processes of a cluster, and reads its state.
+"""RunningCluster: connects to the processes of a cluster, and reads its state.
 
 It is the base of the classes that have the methods of `Cluster`.
 """
@@ -30,7 +30,8 @@ from kcluster.wire.security import Security
 
 
 class RunningCluster(OfOneProcess):
-    """A cluster that runs, whoever has started it."""
+    """The base class of `Cluster`: connects to a running cluster, whoever has started it, and reads
+    its state."""
 
     name: str
     bootstrap: str
@@ -87,7 +88,8 @@ class RunningCluster(OfOneProcess):
         self.bootstrap, self.host, self.port = file.bootstrap, file.local_host, file.brokers[0].port
 
     def _reach(self, directory: Path) -> None:
-        """Use the running cluster in this directory."""
+        """Read the addresses and settings of the running cluster in this directory, to connect to
+        it later."""
         self.directory, self._is_open = directory, True
         file = self._file()
         self._read_addresses()
@@ -159,26 +161,27 @@ class RunningCluster(OfOneProcess):
     # --- state ----------------------------------------------------------------------------
 
     def status(self) -> ClusterSnapshot:
-        """The state of all brokers and partitions, as `kcluster status -o json` has it."""
+        """Return the state of all brokers and partitions, as `kcluster status -o json` has it."""
         return request_snapshot(self._control, self._servers)
 
     def clients(self) -> dict[int, list[ClientConnection]]:
-        """The open TCP connections of each running broker, by broker id. A client usually has
-        several."""
+        """Return the open TCP connections of each running broker, by broker id. A client usually
+        has several."""
         return connected_clients(self._control, self._servers)
 
     def producer_connections(self) -> dict[tuple[int, int, int], ClientConnection]:
-        """The TCP connections that have sent records, also the last 200 closed ones of each running
-        broker; by the broker's id, and the `number` and `first_write_ms` of the connection."""
+        """Return the TCP connections that have sent records, also the last 200 closed ones of each
+        running broker; by the broker's id, and the `number` and `first_write_ms` of the
+        connection."""
         return producers(self._control, self._servers)
 
     def events(self) -> list[ClusterEvent]:
-        """All events of the cluster, as `kcluster events -o jsonl` has them."""
+        """Return all events of the cluster, as `kcluster events -o jsonl` has them."""
         return list(read_events(self.directory / "logs"))
 
     def image(self) -> ClusterImage:
-        """The metadata of the controller, or of a broker while the controller does not run. Raises
-        Unhealthy when no process responds."""
+        """Return the metadata of the controller, or of a broker while the controller does not run.
+        Raises Unhealthy when no process responds."""
         return self._connections.image()
 
     def _running(self) -> list[int]:

@@ -76,7 +76,8 @@ def acl_for(
     name: str,
     host: str = EVERYTHING,
 ) -> Acl:
-    """A name that ends with `*` is a prefix. Raises ArgumentError for a wrong operation."""
+    """Return the ACL for these values. A name that ends with `*` is a prefix. Raises ArgumentError
+    for an operation that the resource does not have."""
     is_prefix = name != EVERYTHING and name.endswith("*")
     pattern, name = (Pattern.PREFIXED, name[:-1]) if is_prefix else (Pattern.LITERAL, name)
     principal, wanted = (

@@ -1,4 +1,5 @@
-"""Starts and fills the cluster of a `Description`. Every front end calls `start`."""
+"""Starts the cluster of a `ClusterSpec`, and creates its topics, users and so on. All commands and
+`Cluster` do that with `start`."""
 
 from __future__ import annotations
 
@@ -11,11 +12,12 @@ from kcluster.errors import UsageError
 from kcluster.processes.launch import Launch
 
 Line = dict[str, Any]
-"""A `Progress` or `Running` of `wire/bus/control.py` in plain values; see `Description.request`."""
+"""A message from the supervisor: a `Progress` or `Running` of `wire/bus/control.py` in plain
+values. See `ClusterSpec.up_request`."""
 
 
 class SupervisorEnded(UsageError):
-    """The supervisor has ended before its cluster was up, and has not said why."""
+    """The supervisor has exited before its cluster was up, and has not said why."""
 
 
 def start(
@@ -25,8 +27,8 @@ def start(
     on_change: Callable[[str], None] = lambda _: None,
     warn: Callable[[str], None] | None = None,
 ) -> None:
-    """Have the supervisor of `launch` start the cluster, and give that what it lacks of its files
-    and options. These are checked first if the cluster is new. Raises UsageError.
+    """Have the supervisor of `launch` start the cluster, and create what its files and options
+    describe. These are checked first if the cluster is new. Raises UsageError.
 
     `on_line` gets the supervisor's lines, until one says that the cluster is up or was running
     already. `on_change` then gets a sentence about each change."""

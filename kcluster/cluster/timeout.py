@@ -1,4 +1,4 @@
-"""The error of a wait for a cluster that has ended without success."""
+"""Defines the error that is raised when a wait for a cluster times out."""
 
 from kcluster.errors import TimedOut
 

@@ -42,7 +42,8 @@ class ClusterOfTopic(Protocol):
 
 
 class Topic(OfOneProcess):
-    """Created by `Cluster.topic`."""
+    """A topic to which a test writes records, and from which it reads them. `Cluster.topic` creates
+    it."""
 
     def __init__(self, cluster: ClusterOfTopic, name: str, partitions: int) -> None:
         self._cluster = cluster
@@ -74,11 +75,11 @@ class Topic(OfOneProcess):
     def records(
         self, count: int | None = None, timeout: float | None = None
     ) -> list[ConsumerRecord]:
-        """All records of the topic, in the order of their timestamps.
+        """Return all records of the topic, in the order of their timestamps.
 
         With `count`, this waits until there are at least `count` records, and raises ClusterTimeout
         after `timeout` seconds. Without it, the result has what consumers can read now. The default
-        is 10 s, plus the rest of the session of a broker that has ended silently."""
+        is 10 s, plus the rest of the session of a broker that was killed silently."""
         if timeout is None:
             timeout = RECORDS_S + max(self._cluster.sessions_left_s().values(), default=0)
         deadline = clock.monotonic() + timeout
@@ -102,7 +103,7 @@ class Topic(OfOneProcess):
         return self._cluster.timed_out(what, timeout)
 
     def partition(self, number: int) -> Partition:
-        """The partition of this number."""
+        """Return the partition with this number."""
         return Partition(self._cluster, TopicPartition(self.name, number))
 
     @property
@@ -117,7 +118,7 @@ class Topic(OfOneProcess):
 
 
 class Partition:
-    """One partition of a topic. Its state is read anew with each attribute."""
+    """One partition of a topic. Its state is read from the cluster at each access."""
 
     def __init__(self, cluster: ClusterOfTopic, tp: TopicPartition) -> None:
         self._cluster = cluster
@@ -128,7 +129,7 @@ class Partition:
 
     @property
     def leader(self) -> int:
-        """The id of the broker that leads it; -1 when there is none."""
+        """The id of the broker that leads the partition; -1 when there is none."""
         return self._state.leader
 
     @property

@@ -7,7 +7,7 @@ import warnings
 
 
 def caller() -> str:
-    """The file and line from which a program has called kcluster."""
+    """Return the file and line from which the user's program has called kcluster."""
     frame = sys._getframe()
     while frame.f_globals.get("__name__", "").startswith("kcluster.") and frame.f_back is not None:
         frame = frame.f_back
@@ -15,7 +15,7 @@ def caller() -> str:
 
 
 def warn(cluster: object, place: str) -> None:
-    """`place` is where the cluster was created."""
+    """Emit a ResourceWarning for an unclosed cluster. `place` is where it was created."""
     warnings.warn(
         f"unclosed {cluster!r}, created at {place}; it runs until this process ends",
         ResourceWarning,

@@ -1,4 +1,4 @@
-"""The methods of `Cluster` that wait for a state, and the error when it does not come."""
+"""The methods of `Cluster` that wait for a leader, an ISR, a group or records."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ T = TypeVar("T")
 
 
 class WaitingMethods(ClientMethods):
-    """Each method takes a timeout in seconds. The default is 30 s, plus the rest of the session of
-    a broker that has ended silently."""
+    """The `wait_for_*` methods of `Cluster`. Each takes a timeout in seconds. The default is 30 s,
+    plus the rest of the session of a broker that was killed silently."""
 
     def wait_for_leader(self, partition: PartitionName, timeout: float | None = None) -> int:
         """Wait until a running broker leads the partition, and return its id."""
@@ -161,7 +161,7 @@ class WaitingMethods(ClientMethods):
         timeout: float | None,
         distances: Callable[[ClusterImage], Distances] = lambda image: (),
     ) -> T:
-        """Call `check` until it returns a result instead of a text that says what is missing.
+        """Call `check` until it returns a result instead of a string that says what is missing.
         Without a timeout, `distances` shows whether there is progress."""
         left_s = max(self.sessions_left_s().values(), default=0) if timeout is None else 0
         deadline = RecoveryDeadline(clock.monotonic() + left_s, timeout)
@@ -172,13 +172,13 @@ class WaitingMethods(ClientMethods):
         return result
 
     def sessions_left_s(self) -> dict[int, float]:
-        """The brokers that have ended silently and do not run again, by id, each with the time for
-        which its session can still last."""
+        """Return the brokers that were killed silently and do not run again, by id, each with the
+        time for which its session can still last."""
         processes = self._control.describe().processes if self._has_supervisor else []
         return {p.state.id: p.session_left_ms / 1000 for p in processes if p.state.has_silent_end}
 
     def timed_out(self, what: str, timeout: float) -> ClusterTimeout:
-        """The error for a wait that has ended without success, with the problems of the cluster."""
+        """Return the error for a wait that has timed out, with the problems of the cluster."""
         why = "; ".join(self.status().problems) or "the cluster reports no problem"
         hint = "" if self._is_ephemeral else f"kcluster events -c {self.name}"
         if _has_event_loop():

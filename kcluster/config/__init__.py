@@ -9,8 +9,8 @@ Names, types, defaults and rules are those of Apache Kafka 4.4.
     groups      the settings of groups and of client metrics
     dead_letters  which topics these settings allow for the dead letters of share groups
     settings    the values in a running server
-    altering    which settings of a broker a client may change while the cluster runs
-    start       which settings `kcluster up -X` and configuration files may have
+    dynamic_updates  which settings of a broker a client may change while the cluster runs
+    startup_settings  which settings `kcluster up -X` and configuration files may have
     releases    the releases of Apache Kafka that `--like-kafka` accepts
     like_kafka  the settings and defaults that each of them has
     other_releases  the broker settings of Kafka 3.0 to 4.3 that 4.4 does not have

@@ -27,8 +27,8 @@ _OF_LISTENERS_OF_ALL_BROKERS: Final = (
 
 
 def without_listener(name: str) -> Definition | None:
-    """The setting that `listener.name.LISTENER.SETTING` or
-    `listener.name.LISTENER.MECHANISM.SETTING` stands for; None for any other name."""
+    """Return the setting that `listener.name.LISTENER.SETTING` or
+    `listener.name.LISTENER.MECHANISM.SETTING` stands for, or None for any other name."""
     match = _OF_A_LISTENER.fullmatch(name)
     if match is None:
         return None
@@ -36,8 +36,11 @@ def without_listener(name: str) -> Definition | None:
 
 
 def described_definition(name: str) -> Definition:
-    """The setting as DescribeConfigs shows it. As in Kafka, one of a listener has the type of the
-    plain setting and is shown as read-only, and the type of an unknown one is UNKNOWN."""
+    """Return a broker setting's definition as DescribeConfigs shows it.
+
+    As in Kafka, a listener's setting has the type of the plain setting and is shown as read-only,
+    and an unknown setting has the type UNKNOWN.
+    """
     if name in BROKER_SETTINGS:
         return BROKER_SETTINGS[name]
     plain = without_listener(name)
@@ -48,7 +51,8 @@ def described_definition(name: str) -> Definition:
 
 
 def check_broker_change(name: str, value: str, *, is_for_all_brokers: bool) -> str:
-    """The value to store. Raises ApiError INVALID_REQUEST, as Kafka's `ConfigAdminManager` does.
+    """Validate a change of a broker setting, and return the value to store. Raises ApiError
+    INVALID_REQUEST, as Kafka's `ConfigAdminManager` does.
 
     As in Kafka, unknown settings are accepted and stored, because they may belong to a plugin.
     """

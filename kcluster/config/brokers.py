@@ -29,7 +29,7 @@ SYNONYMS: Final = {
     "log.roll.ms": {"log.roll.hours": 3_600_000},
 }
 """Other names of a setting, with the length of their unit in ms. If several are given, the setting
-itself counts, then the first of these (as in `KafkaConfig.getLogRetentionTimeMillis`)."""
+itself takes precedence, then the first of these (as in `KafkaConfig.getLogRetentionTimeMillis`)."""
 
 _TOPIC_DEFAULTS: Final = tuple(
     Definition(of_topic.synonym, of_topic.kind,
@@ -350,7 +350,7 @@ BROKER_SETTINGS: Final = table(
 
 
 def synonyms_of(name: str) -> tuple[str, ...]:
-    """All names of the setting that has this name, in the order in which they count
+    """Return all names of a setting, in order of precedence
     (`DynamicBrokerConfig.brokerConfigSynonyms`)."""
     for first, others in SYNONYMS.items():
         is_one = name in others and name != "log.flush.scheduler.interval.ms"

@@ -11,7 +11,7 @@ PREFIX: Final = "errors.deadletterqueue.topic.name.prefix"
 
 
 def objection(topic: str, is_enabled: bool | None, broker_setting: Callable[[str], str]) -> str:
-    """Return why a topic must not get dead letters, or an empty text if it may.
+    """Return why a topic must not get dead letters, or an empty string if it may.
 
     `is_enabled` is the topic's setting `ENABLED`, or None if the topic does not exist. Kafka checks
     these rules for each dead letter, and not when a group is given the topic."""

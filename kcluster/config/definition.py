@@ -43,8 +43,8 @@ class Definition(msgspec.Struct, frozen=True):
     kcluster has needs False, because the response is the same as that of Kafka."""
 
     def parse(self, text: str) -> str:
-        """The value as Kafka shows it. Raises ApiError INVALID_CONFIG, with Kafka's message, if the
-        value is not allowed."""
+        """Validate a value, and return it as Kafka shows it. Raises ApiError INVALID_CONFIG, with
+        Kafka's message, if the value is not allowed."""
         try:
             value = normal(self.kind, text)
         except ValueError as error:
@@ -120,5 +120,4 @@ class Definition(msgspec.Struct, frozen=True):
 
 
 def table(*definitions: Definition) -> dict[str, Definition]:
-    """The settings by name."""
     return {definition.name: definition for definition in definitions}

@@ -120,7 +120,8 @@ CLIENT_METRICS_SETTINGS: Final = table(
 def check_group_config(
     name: str, value: str, definitions: Mapping[str, Definition] = GROUP_SETTINGS
 ) -> str:
-    """The value of one setting, as Kafka shows it. Raises ApiError INVALID_CONFIG."""
+    """Validate one setting of a group, and return its value as Kafka shows it. Raises ApiError
+    INVALID_CONFIG."""
     definition = definitions.get(name)
     if definition is None:
         raise ApiError(ErrorCode.INVALID_CONFIG, f"Unknown group config name: {name}")
@@ -142,7 +143,7 @@ def check_group_config(
 
 
 def reset_duration_ms(value: str) -> int | None:
-    """The duration in a value of `share.auto.offset.reset`; None for earliest and latest.
+    """Return the duration in a value of `share.auto.offset.reset`, or None for earliest and latest.
 
     The syntax is that of `java.time.Duration.parse`, in which the whole and each part may have a
     sign. Raises ValueError for any other value, and for a negative duration."""
@@ -161,8 +162,8 @@ def reset_duration_ms(value: str) -> int | None:
 
 
 def bounds(name: str) -> tuple[str, str]:
-    """The broker settings that are the lower and the upper bound of a group setting; "" if there is
-    none."""
+    """Return the names of the broker settings that are the lower and the upper bound of a group
+    setting. A name is "" if there is no such bound."""
     kind, _, rest = name.partition(".")
     low, high = f"group.{kind}.min.{rest}", f"group.{kind}.max.{rest.removeprefix('num.')}"
     return low if low in BROKER_SETTINGS else "", high if high in BROKER_SETTINGS else ""

@@ -1,7 +1,7 @@
 """Translates regular expressions of Java into those of Python.
 
 Only what has the same meaning afterwards is translated, and the rest is refused. The result is for
-texts without line ends, because Java's `.` and `$` know more of them than Python's.
+strings without line ends, because Java's `.` and `$` know more of them than Python's.
 
 Source: the documentation of `java.util.regex.Pattern`.
 """
@@ -23,8 +23,8 @@ _SAME: Final = re.compile(
     r"|\{[0-9]+(?:,[0-9]*)?\}|\)(?![*+?]\+|\{[0-9,]*\}\+)|[^\\()\[{]",
     re.DOTALL,
 )
-"""What both languages write alike. Possessive quantifiers after a group are left out, because
-Python 3.11 gives their groups wrong contents."""
+"""Matches the constructs that Java and Python write alike. Possessive quantifiers after a group are
+left out, because Python 3.11 gives their groups wrong contents."""
 
 _NAMED: Final = re.compile(r"(\(\?|\\k)<([a-zA-Z][a-zA-Z0-9]*)>")
 _CAPTURING: Final = re.compile(r"\(|\(\?P.*|\\[1-9]")
@@ -45,7 +45,8 @@ _POSIX: Final = {
 
 
 def compile_java(pattern: str) -> re.Pattern[str]:
-    """Raises ValueError when the pattern is invalid, or cannot be translated."""
+    """Compile a Java regular expression. Raises ValueError if it is invalid or cannot be
+    translated."""
     text = _QUOTED.sub(_unquoted, pattern)
     text = re.sub(r"^\^(\(\?[is]+\))", r"\1^", text)  # Python takes flags only at the start
     parts: list[str] = []
@@ -70,7 +71,8 @@ def compile_java(pattern: str) -> re.Pattern[str]:
 
 
 def _check_repeated(group: str) -> None:
-    """The two languages end a repetition at different places when its group matches nothing."""
+    """Raise ValueError if a repeated group can match the empty string, because Java and Python end
+    such a repetition at different places."""
     with contextlib.suppress(re.error, OverflowError):  # the whole pattern is compiled later
         if re.fullmatch(group, ""):
             raise ValueError("kcluster does not support repeating a group that can be empty")
@@ -83,7 +85,7 @@ def _unquoted(found: re.Match[str]) -> str:
 
 
 def _next_part(text: str, position: int) -> tuple[str, int]:
-    """The translation of what begins at this position, and the position after it."""
+    """Translate the construct that begins at `position`. Return it with the position after it."""
     if found := _SAME.match(text, position):
         return found[0], found.end()
     if found := _NAMED.match(text, position):
@@ -98,7 +100,7 @@ def _next_part(text: str, position: int) -> tuple[str, int]:
 
 
 def _members(text: str) -> str:
-    """The translation of what stands between the brackets of a character class."""
+    """Translate the contents of a character class, which are given without the brackets."""
     members = []
     position = 0
     while position < len(text):

@@ -1,4 +1,5 @@
-"""The settings that brokers, topics and groups have in a cluster that is like a release of Kafka.
+"""Defines the settings of brokers, topics and groups in a cluster that imitates a release of Kafka
+(`--like-kafka`).
 
 The tables say how each release differs from the definitions in this package. Their source is what
 one broker of each release responds to DescribeConfigs and IncrementalAlterConfigs.
@@ -37,19 +38,21 @@ KAFKA_DEFAULTS: Final = {
     "transaction.state.log.num.partitions": "50",
     "transaction.state.log.segment.bytes": "104857600",
 }
-"""The defaults of all releases where kcluster has others. `default.replication.factor` is missing,
-because production has replicas. So are `max.connections` and `queued.max.request.bytes`, because
-Kafka's defaults leave the memory of a broker without a bound."""
+"""Kafka's defaults, in all releases, for the settings whose default differs in kcluster.
+`default.replication.factor` is missing, because production has replicas. So are `max.connections`
+and `queued.max.request.bytes`, because Kafka's defaults leave the memory of a broker without a
+bound."""
 
 _BROKER_DEFAULTS_OF_KAFKA_3: Final = {"log.message.timestamp.after.max.ms": str(LONG_MAX)}
-"""Kafka 4.0 has changed these (KIP-1030)."""
+"""The defaults of Kafka 3 for the broker settings whose default Kafka 4.0 has changed
+(KIP-1030)."""
 
 _TOPIC_SETTINGS_OF_KAFKA_3: Final = {
     "message.downconversion.enable": "true",
     "message.format.version": "3.0-IV1",
     TIMESTAMP_DIFFERENCE: str(LONG_MAX),
 }
-"""Kafka 4.0 has removed these. The values are their defaults."""
+"""The topic settings that Kafka 4.0 has removed, with their defaults."""
 
 _ADDED: Final = {
     (3, 8): "compression.gzip.level compression.lz4.level compression.zstd.level",
@@ -90,7 +93,8 @@ class Definitions(msgspec.Struct, frozen=True):
 
 @functools.cache
 def definitions_of(release: Release | None) -> Definitions:
-    """The settings of a cluster that is like this release; for None, those of kcluster."""
+    """Return the setting definitions of a Kafka release, or those of kcluster if `release` is
+    None."""
     if release is None:
         return Definitions(BROKER_SETTINGS, TOPIC_SETTINGS, GROUP_SETTINGS)
     missing = {name for since, names in _ADDED.items() if release < since for name in names.split()}

@@ -1,4 +1,4 @@
-"""What a start accepts of the broker settings of Apache Kafka 3.0 to 4.3, beyond those of 4.4.
+"""Lists the broker settings of Kafka 3.0 to 4.3 that 4.4 lacks and `kcluster up` accepts.
 
 Users copy settings from guides and from other clusters, whatever their release. The names are those
 of `KafkaConfig.configDef` in each release, including the internal ones. Brokers do not get these
@@ -38,8 +38,8 @@ _WITHOUT_EFFECT: Final = {
     """,
     NO_TIERS: "rlmm.config.* rsm.config.*",
 }
-"""The names for each reason. A name with * is a prefix: of a plugin, of ZooKeeper, or of variables
-with which container images configure Java."""
+"""The names of the settings without effect, by reason. A name with * is a prefix: of a plugin, of
+ZooKeeper, or of variables with which container images configure Java."""
 
 RENAMED: Final = {
     "delegation.token.master.key": ("delegation.token.secret.key",),
@@ -67,7 +67,8 @@ _ASSIGNORS: Final = {
 
 
 def why_without_effect(name: str) -> str:
-    """Why a setting that Kafka 4.4 does not have is without effect; "" if it is unknown."""
+    """Return why a setting that Kafka 4.4 does not have is without effect, or "" if it is
+    unknown."""
     for reason, names in _WITHOUT_EFFECT.items():
         for known in names.split():
             if name.startswith(known[:-1]) if known.endswith("*") else name == known:
@@ -76,7 +77,8 @@ def why_without_effect(name: str) -> str:
 
 
 def todays_value(name: str, value: str) -> str:
-    """The value in today's notation. Kafka 3 names the assignors of groups by their classes."""
+    """Convert a setting's value to the notation of Kafka 4.4. Kafka 3 names the assignors of groups
+    by their classes."""
     if name != "group.consumer.assignors":
         return value
     return ",".join(_ASSIGNORS.get(item.strip(), item) for item in value.split(","))

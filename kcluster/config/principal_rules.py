@@ -1,8 +1,8 @@
-"""The setting `ssl.principal.mapping.rules` (KIP-371): which user a client certificate names.
+"""Maps a client certificate to a user name, by `ssl.principal.mapping.rules` (KIP-371).
 
     RULE:^CN=(.*?),OU=Dev.*$/$1/L, DEFAULT
 
-The first rule whose pattern matches the whole subject counts. DEFAULT takes the subject as it is.
+The first rule whose pattern matches the whole subject applies. DEFAULT takes the subject as it is.
 `L` and `U` change the result to lower and upper case.
 
 A certificate names the user that it names in Kafka, or none: patterns and subjects for which Java
@@ -30,14 +30,14 @@ _LINE_END: Final = re.compile("[\n\r\x85\u2028\u2029]")
 @dataclass(frozen=True, slots=True)
 class Rule:
     pattern: re.Pattern[str] | None
-    """None for DEFAULT."""
+    """The pattern that the whole subject must match; None for the rule DEFAULT."""
     replacement: str = ""
     case: str = ""
-    """`L`, `U` or nothing."""
+    """`L` converts the result to lower case and `U` to upper case; an empty string leaves it."""
 
     def apply(self, subject: str) -> str | None:
-        """The user; None when the rule does not match. Raises ValueError when the result could
-        differ from Java's."""
+        """Return the user name for a certificate's subject, or None if the rule does not match.
+        Raises ValueError if the result could differ from Java's."""
         if self.pattern is None:
             return subject
         if _LINE_END.search(subject):
@@ -76,7 +76,8 @@ class Rule:
 
 @functools.lru_cache(maxsize=1)
 def parse_rules(text: str) -> Sequence[Rule]:
-    """Raises ValueError for a rule that is invalid, or that kcluster cannot apply as Java does."""
+    """Parse the value of `ssl.principal.mapping.rules`. Raises ValueError for a rule that is
+    invalid, or that kcluster cannot apply as Java does."""
     rules = []
     position = 0
     text = text.strip(BLANKS)
@@ -99,8 +100,9 @@ def parse_rules(text: str) -> Sequence[Rule]:
 
 
 def _check_replacement(replacement: str, pattern: re.Pattern[str]) -> None:
-    """Raises ValueError for a `$` that Java fails on. Kafka takes the number of a missing group as
-    text, but does that correctly only once, and only if the pattern has a group."""
+    """Raise ValueError if a rule's replacement has a `$` that Java fails on. Kafka takes the number
+    of a missing group as text, but does that correctly only once, and only if the pattern has a
+    group."""
     missing = [
         found[0]
         for found in re.finditer(r"\\?\$([1-9])", replacement)
@@ -116,8 +118,8 @@ def _check_replacement(replacement: str, pattern: re.Pattern[str]) -> None:
 
 
 def user_of(rules: Sequence[Rule], subject: str) -> str:
-    """The user that a certificate with this subject names. Raises ValueError when no rule matches,
-    and the client then cannot connect."""
+    """Return the user that a certificate with this subject names. Raises ValueError when no rule
+    matches, and the client then cannot connect."""
     for rule in rules:
         user = rule.apply(subject)
         if user is not None:

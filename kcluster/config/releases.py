@@ -1,4 +1,4 @@
-"""The releases of Apache Kafka that a cluster can be like (`--like-kafka`)."""
+"""The releases of Apache Kafka that a cluster can imitate (`--like-kafka`)."""
 
 from __future__ import annotations
 
@@ -31,19 +31,19 @@ warm-up tasks (`GroupCoordinatorService`)."""
 
 
 def is_before(release: Release | None, change: Release) -> bool:
-    """Whether a cluster is like a release from before `change`. False without `--like-kafka`."""
+    """Whether the cluster imitates a Kafka release older than `change`. False without
+    `--like-kafka`."""
     return release is not None and release < change
 
 
 def is_since(release: Release | None, change: Release) -> bool:
-    """Whether a cluster is like the release `change`, or a later one. False without
+    """Whether the cluster imitates the Kafka release `change` or a later one. False without
     `--like-kafka`."""
     return release is not None and release >= change
 
 
 def release_of(text: str) -> Release | None:
-    """The release that a version such as 3.9 or v3.9.1 belongs to; None if it is not in
-    `RELEASES`."""
+    """Return the release of a version such as 3.9 or v3.9.1, or None if it is not in `RELEASES`."""
     version = re.fullmatch(r"v?([0-9])\.([0-9])(\.([0-9]+|x))?", text.strip().lower())
     release = (int(version[1]), int(version[2])) if version else None
     return release if release in RELEASES else None

@@ -16,12 +16,12 @@ from kcluster.config.values import LONG_MAX
 
 
 def throttled_replicas(text: str) -> frozenset[str]:
-    """The items (PARTITION:BROKER, or *) of a `*.replication.throttled.replicas` setting."""
+    """Return the items (PARTITION:BROKER, or *) of a `*.replication.throttled.replicas` setting."""
     return frozenset(item.strip() for item in text.split(",") if item.strip())
 
 
 class Settings:
-    """The settings of a server. The first of these that has a value counts: set by a client for
+    """The settings of a server. The first of these that has a value applies: set by a client for
     this broker, set by a client for all brokers, given at the start (`-X`), default.
 
     A topic without its own value for a setting uses that of the broker."""
@@ -47,7 +47,8 @@ class Settings:
         """The last result of `log_config`."""
 
     def group_int(self, name: str, overrides: Mapping[str, str]) -> int:
-        """A number of a group. `overrides` are the settings of this group.
+        """Return the value of an integer setting for a group. `overrides` are the settings of this
+        group.
 
         The broker's bounds may have changed since the group got its value. They then limit it, as
         in Kafka's `GroupConfig.evaluate`."""
@@ -78,19 +79,20 @@ class Settings:
         return self.text(name).lower() == "true"
 
     def topic_text(self, name: str, overrides: Mapping[str, str]) -> str:
-        """A setting of a topic. `overrides` are the settings of this topic."""
+        """Return the effective value of a topic's setting. `overrides` are the topic's own
+        settings."""
         if name in overrides:
             return overrides[name]
         definition = self.definitions.topics.get(name) or TOPIC_SETTINGS[name]
         return self.text(definition.synonym) if definition.synonym else definition.default or ""
 
     def topic_values(self, overrides: Mapping[str, str]) -> dict[str, str]:
-        """All settings of a topic."""
+        """Return the effective values of all settings of a topic."""
         return {name: self.topic_text(name, overrides) for name in TOPIC_SETTINGS}
 
     def log_config(self, overrides: Mapping[str, str]) -> LogConfig:
-        """The settings for the logs of a topic. The last result is cached, because thousands of
-        partitions that are created together have the same settings."""
+        """Return the settings for the logs of a topic. The last result is cached, because thousands
+        of partitions that are created together have the same settings."""
         made_of = dict(self.dynamic), dict(overrides)
         if made_of != self._made_of:
             self._made_of, self._log_config = made_of, self._make_log_config(overrides)
@@ -150,8 +152,8 @@ class Settings:
 
 
 def _from_synonyms(given: Mapping[str, str | None]) -> dict[str, str]:
-    """The values of settings such as `log.retention.ms` that were given by another name only, such
-    as `log.retention.hours`."""
+    """Return the values of settings such as `log.retention.ms` that were given by another name
+    only, such as `log.retention.hours`."""
     found = {}
     for first, others in SYNONYMS.items():
         for name, unit_ms in others.items():

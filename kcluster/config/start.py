@@ -56,19 +56,17 @@ _RESTRICTING: Final = (
     "sasl.oauthbearer.expected.issuer", "sasl.oauthbearer.expected.audience",
     "sasl.oauthbearer.jwks.endpoint.url", "sasl.oauthbearer.clock.skew.seconds",
 )  # fmt: skip
-"""The settings of security whose default can be less strict than another value."""
+"""The security settings whose default can be less strict than another value."""
 
 
 class Refusal(msgspec.Struct, frozen=True):
-    """A setting that was refused."""
-
     given: str
     """NAME=VALUE, as the user has written it."""
     why: str
 
 
 class Start(msgspec.Struct, frozen=True):
-    """The settings that were given, checked."""
+    """The result of validating the settings that a cluster is started with."""
 
     options: dict[str, str]
     """The settings for the servers by Kafka's names, including those in `BROKER_ID`."""
@@ -78,7 +76,7 @@ class Start(msgspec.Struct, frozen=True):
     """Settings that are not possible. If there are any, the cluster must not be started."""
 
     def notes(self) -> list[str]:
-        """What the user has to be told about `no_effect`: one line for each reason."""
+        """Return the warnings about the settings without effect, one line for each reason."""
         names: dict[str, list[str]] = {}
         for name, reason in self.no_effect.items():
             names.setdefault(reason, []).append(name)
@@ -86,7 +84,7 @@ class Start(msgspec.Struct, frozen=True):
 
 
 def read_start(given: Mapping[str, str]) -> Start:
-    """Check the given settings."""
+    """Sort the settings for a start into accepted ones, those without effect, and refused ones."""
     start = Start({}, {}, [])
     # An old name comes first, so that today's name replaces its value.
     for typed, value in sorted(given.items(), key=lambda each: kafka_name(each[0]) not in RENAMED):
@@ -105,8 +103,8 @@ def read_start(given: Mapping[str, str]) -> Start:
 
 
 def checked_start(given: Mapping[str, str], hint: str) -> Start:
-    """Like `read_start`, but raises UsageError when settings are refused. The error lists all of
-    them. `hint` is an example of a setting that is accepted."""
+    """Validate the settings that a cluster is started with. Raises InvalidInput, which lists all
+    refused settings. `hint` is an example of a setting that is accepted."""
     start = read_start(given)
     if not start.refused:
         return start
@@ -149,7 +147,8 @@ def _take(start: Start, name: str, value: str) -> str:
 
 
 def _take_other(start: Start, name: str) -> str:
-    """Like `_take`, for a setting of one listener or of another release, or an unknown one."""
+    """Add a setting of one listener or of another Kafka release to `start`. Returns why it is
+    refused, as an unknown one is, or "" if it is accepted."""
     definition = without_listener(name)
     if definition is None:
         no_effect = why_without_effect(name)
@@ -176,7 +175,7 @@ def _unknown(name: str) -> str:
 
 
 def _together(options: dict[str, str]) -> list[Refusal]:
-    """Settings that are refused because they contradict each other."""
+    """Return the settings that are refused because they contradict each other."""
     settings = Settings(options)
     found = []
     for low, high in ORDERED:
@@ -196,8 +195,8 @@ def _together(options: dict[str, str]) -> list[Refusal]:
 
 
 def overlaid(lower: Mapping[str, str], higher: Mapping[str, str]) -> dict[str, str]:
-    """Return the settings of both. One of `higher` replaces those of `lower` that are the same
-    setting under any name, as `log.retention.hours` replaces `log.retention.ms`."""
+    """Merge two sets of settings. A setting in `higher` replaces the same setting in `lower` under
+    any of its names, as `log.retention.hours` replaces `log.retention.ms`."""
     replaced = {*map(main_name, higher)}
     return {name: lower[name] for name in lower if main_name(name) not in replaced} | {**higher}
 
@@ -214,7 +213,7 @@ def weakens_security(name: str, old: str) -> bool:
 
 
 def kafka_name(typed: str) -> str:
-    """Kafka's name of a setting that may have the form of an environment variable.
+    """Return Kafka's name of a setting that may have the form of an environment variable.
 
     These have the prefix `KAFKA_` or `KAFKA_CFG_`, and `_` for `.`, `__` for `_`, `___` for `-`."""
     typed = typed.strip()

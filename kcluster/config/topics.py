@@ -142,7 +142,8 @@ TOPIC_SETTINGS: Final = table(
 def check_topic_config(
     name: str, value: str, definitions: Mapping[str, Definition] = TOPIC_SETTINGS
 ) -> str:
-    """The value of one setting, as Kafka shows it. Raises ApiError INVALID_CONFIG."""
+    """Validate one setting of a topic, and return its value as Kafka shows it. Raises ApiError
+    INVALID_CONFIG."""
     definition = definitions.get(name)
     if definition is None:
         raise ApiError(ErrorCode.INVALID_CONFIG, f"Unknown topic config name: {name}")

@@ -308,7 +308,7 @@ _INTERNAL: Final = (
 
 
 def without_effect() -> Iterator[Definition]:
-    """The settings that are accepted and have no effect."""
+    """Yield the definitions of the settings that are accepted and have no effect."""
     for reason, rows in _WITHOUT_EFFECT.items():
         for row in rows.strip().splitlines():
             yield _definition(row, no_effect=reason)
@@ -318,7 +318,8 @@ def without_effect() -> Iterator[Definition]:
 
 
 def refused() -> Iterator[Definition]:
-    """The settings that are refused unless they have their default value."""
+    """Yield the definitions of the settings that are refused unless they have their default
+    value."""
     for reason, rows in _REFUSED.items():
         for row in rows.strip().splitlines():
             yield _definition(row, refused=reason)

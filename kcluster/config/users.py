@@ -1,5 +1,8 @@
-"""Checks the settings that name users. A directory may have stored values that are refused when
-they are newly given. Its cluster starts all the same, with a warning."""
+"""Checks the settings that name users.
+
+A cluster's directory may hold stored values that would be refused as new input. That cluster still
+starts, with a warning.
+"""
 
 from __future__ import annotations
 
@@ -10,13 +13,14 @@ _EFFECTS: Final = {
     "super.users": "Kafka would not start with it.",
     "ssl.principal.mapping.rules": "Brokers refuse every client that shows a certificate.",
 }
-"""What follows when a stored value has a problem."""
+"""The consequence of an invalid stored value, by the name of the setting."""
 
 
 def users_problem(name: str, value: str) -> str:
-    """Why this value is refused; empty if it is accepted, or if the setting is another one."""
+    """Return why a value of `super.users` or `ssl.principal.mapping.rules` is refused. Return "" if
+    it is accepted, and for any other setting."""
     if name == "super.users":
-        # As in `SecurityUtils.parseKafkaPrincipal`, any type may stand before the colon.
+        # As in `SecurityUtils.parseKafkaPrincipal`, any type may come before the colon.
         for principal in map(str.strip, value.split(";")):
             if principal and ":" not in principal:
                 return f"The type of {principal} is missing: write User:{principal}."
@@ -31,7 +35,7 @@ def users_problem(name: str, value: str) -> str:
 
 
 def stored_warnings(options: Mapping[str, str]) -> list[str]:
-    """A warning for each stored setting that has a problem."""
+    """Return a warning for each stored setting that names users and has an invalid value."""
     return [
         f"the stored config {name} needs another value. {why} {effect}"
         for name, effect in _EFFECTS.items()

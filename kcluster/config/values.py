@@ -65,7 +65,8 @@ def normal(kind: Kind, text: str) -> str:
 
 
 def items(text: str) -> list[str]:
-    """The items of a list. As in Kafka, items can be empty, but an empty text has no items."""
+    """Split the value of a list setting. As in Kafka, items can be empty, but an empty string has
+    no items."""
     text = text.strip(BLANKS)
     return _SEPARATOR.split(text) if text else []
 
@@ -84,7 +85,8 @@ def _as_java_shows(number: float) -> str:
 
 
 def texts(config: Mapping[str, Any] | None) -> dict[str, str]:
-    """The values of a program's configs as Kafka writes them: true and false in lower case."""
+    """Convert a program's config values to strings as Kafka writes them, with true and false in
+    lower case."""
     return {
         name: str(value).lower() if isinstance(value, bool) else str(value)
         for name, value in (config or {}).items()

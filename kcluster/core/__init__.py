@@ -12,5 +12,5 @@ Begin with `turn.py`: each state machine takes events and writes its output into
     traces               the state changes that are reported as events
     rebalance_texts      the traces about the members of groups, in words
     event_rate_limit     limits events about what happens often
-    refusals             events about clients that cannot authenticate, or lack a permission
+    access_events        events about clients that cannot authenticate, or lack a permission
 """

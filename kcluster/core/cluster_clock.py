@@ -28,13 +28,14 @@ class Jump(NamedTuple):
 
 
 class ClusterClock:
-    """Never changes: `advanced` returns another clock."""
+    """Translates between real time and the cluster's time, which users can move forward. It is
+    immutable: `advanced` returns a new clock."""
 
     __slots__ = ("_sums", "_times", "ahead_ms", "jumps")
 
     def __init__(self, jumps: tuple[Jump, ...] = ()) -> None:
         self.jumps = jumps
-        """In the order of their times."""
+        """The jumps, oldest first."""
         self._times = [jump.at_ms for jump in jumps]
         self._sums = [0]
         for jump in jumps:
@@ -43,7 +44,8 @@ class ClusterClock:
         """How far the clock is ahead of the real time now."""
 
     def advanced(self, at_ms: int, by_ms: int) -> ClusterClock:
-        """This clock with another jump. The real time may have been set back since the last one."""
+        """Return a copy of this clock with another jump. The real time may have been set back since
+        the last one."""
         jumps = self.jumps
         if jumps:
             at_ms = max(at_ms, jumps[-1].at_ms)
@@ -52,12 +54,12 @@ class ClusterClock:
         return ClusterClock((*jumps, Jump(at_ms, by_ms)))
 
     def at(self, real_ms: int) -> int:
-        """What the clock showed at this real time. A record from the millisecond of a jump was
-        written before it: a program that has waited for the jump writes later."""
+        """Return the cluster's time at the real time `real_ms`. A record from the millisecond of a
+        jump was written before it: a program that has waited for the jump writes later."""
         return real_ms + self._sums[bisect_left(self._times, real_ms)]
 
     def real_ms(self, shown_ms: int) -> int:
-        """The first real time at which the clock showed `shown_ms` or more."""
+        """Return the first real time at which the cluster's clock showed `shown_ms` or more."""
         for number in range(len(self._times), 0, -1):
             at_ms = self._times[number - 1]
             if shown_ms - self._sums[number - 1] > at_ms:

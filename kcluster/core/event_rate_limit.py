@@ -11,8 +11,8 @@ SHOWN: Final = 10
 
 
 class EventRateLimit:
-    """Says for each event whether it is reported by itself. When a period has more than SHOWN, the
-    others are not, and neither are those of the next period."""
+    """Decides which occurrences of a frequent event are reported individually. When a period has
+    more than SHOWN, the others are not, and neither are those of the next period."""
 
     __slots__ = ("_begun_ms", "_count", "_is_high")
 

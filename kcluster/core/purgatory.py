@@ -32,7 +32,7 @@ _BUCKET_BITS: Final = 5
 
 
 class Expired(Timer, msgspec.Struct):
-    """Timer event: a bucket begins, so the first of its deadlines may have passed."""
+    """The timer event for a bucket of deadlines, the first of which may have passed now."""
 
     due_ms: int
     """Beginning of that bucket, in monotonic ms."""
@@ -45,7 +45,7 @@ class Waiter(msgspec.Struct, eq=False, kw_only=True):
     """Beginning of the bucket that it is in; 0 when it does not wait."""
 
     def expire(self, turn: Turn) -> None:
-        """The deadline has passed. The waiter has already been removed."""
+        """React to the deadline, which has passed. The waiter has already been removed."""
         raise NotImplementedError
 
 
@@ -62,8 +62,9 @@ class Deadlines:
     """All waiters of one kind, by deadline."""
 
     def __init__(self, expired: Callable[[int], Timer] = Expired) -> None:
-        """`expired` makes the timer event for a bucket. Each `Deadlines` of a core needs a class of
-        its own, so that the core can tell their events apart."""
+        """Create an empty set of deadlines. `expired` makes the timer event for a bucket. Each
+        `Deadlines` of a core needs a class of its own, so that the core can tell their events
+        apart."""
         self._expired = expired
         self._buckets: dict[int, dict[Waiter, int]] = {}
         """{beginning of the bucket: {waiter: its deadline}}, both in monotonic ms. Dicts keep the
@@ -141,8 +142,8 @@ class Deadlines:
 
 class OffsetWaiter(Protocol):
     def reached(self, turn: Turn, index: int, error: ErrorCode) -> None:
-        """The wait for offset number `index` has ended: with NONE when the offset was reached, or
-        with the reason why it will not be."""
+        """Handle the end of the wait for offset number `index`. `error` is NONE if the offset was
+        reached, and otherwise says why it will not be."""
         ...
 
 
@@ -170,7 +171,8 @@ class OffsetQueue:
         entries.insert(position, entry)
 
     def reach(self, turn: Turn, offset: int) -> None:
-        """The partition has reached `offset`: end the waits for this offset and for lower ones."""
+        """End the waits for `offset` and for lower offsets, because the partition has reached
+        it."""
         entries = self.entries
         while entries and entries[0][0] <= offset:
             _, waiter, index = entries.popleft()

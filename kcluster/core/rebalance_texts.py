@@ -35,7 +35,7 @@ MEMBER_CHANGES = {
 SHARE_CHANGES = MEMBER_CHANGES | {
     t.MemberChange.SESSION_EXPIRED: "was removed: it sent no heartbeat (session timeout)"
 }
-"""The same for share groups, whose trace has no `waited_ms`."""
+"""The text for each `change` of a share group's trace, which has no `waited_ms`."""
 
 RETURNS = {
     t.Returned.RELEASED: "released by {}",
@@ -50,7 +50,7 @@ RANGES_SHOWN = 8
 
 
 def range_text(first: int, last: int) -> str:
-    """7, or 7..12; both ends are inclusive."""
+    """Format a range of numbers, as in "7" or "7..12". Both ends are inclusive."""
     return f"{first}..{last}" if first < last else str(first)
 
 
@@ -59,19 +59,20 @@ def offsets_text(first: int, last: int) -> str:
 
 
 def share_change_text(trace: t.ShareGroupChanged) -> str:
-    """What has caused a new epoch of a share group."""
+    """Describe what has caused a new epoch of a share group."""
     if not trace.member:
         return "its partitions have changed"
     return f"{trace.member} {SHARE_CHANGES.get(trace.change, 'changed')}"
 
 
 def return_text(cause: str, member: str) -> str:
-    """Why a member of a share group does not hold records any more."""
+    """Describe why a member of a share group no longer holds records."""
     return RETURNS.get(cause, "not accepted by {}").format(member)
 
 
 def letters_text(trace: t.DeadLettersWritten) -> str:
-    """Where archived records of a share group went."""
+    """Describe to which dead-letter topic and offsets a share group wrote archived records, or why
+    it failed."""
     what = offsets_text(trace.first_offset, trace.last_offset)
     if trace.failure:
         return f"{what} not written to {trace.to_topic or 'a topic'}: {trace.failure}"
@@ -108,7 +109,7 @@ def move_text(trace: t.PartitionsMoved) -> str:
 
 
 def pause_text(trace: t.GroupSettled) -> str:
-    """For how long nobody has read how many partitions."""
+    """Describe how many partitions went unread during a rebalance, and for how long."""
     if not trace.partitions:
         return "no member has a partition" if trace.members else "nobody reads from then on"
     if not trace.paused:

@@ -33,15 +33,16 @@ class Refusals:
     def authentication_failed(
         self, user: str, address: str, mechanism: str, cause: str, turn: Turn
     ) -> None:
-        """A client at this address has failed to authenticate. `user` is empty if it has named
-        none."""
+        """Report that a client at this address has failed to authenticate. `user` is empty if it
+        has named none."""
         self._report(SignInFailed(user[:NAME_CHARACTERS], address, mechanism, cause), turn)
 
     def denial(
         self, user: str, operation: str, resource: str, name: str, cause: str, turn: Turn
     ) -> None:
-        """A client lacks the permission to an operation on the resource of this type and name, such
-        as ("READ", "TOPIC", "orders"). `cause` says which ACL denies it, or that none allows it."""
+        """Report that a client lacks the permission for an operation on the resource of this type
+        and name, such as ("READ", "TOPIC", "orders"). `cause` says which ACL denies it, or that
+        none allows it."""
         topic = name[:NAME_CHARACTERS] if resource == "TOPIC" else ""
         self._report(Denied(topic, user, operation, resource, name[:NAME_CHARACTERS], cause), turn)
 

@@ -248,9 +248,9 @@ class ReadingBegun(Trace, frozen=True):
 
     client_id: str
     topic: str
-    """Empty if the client reads several topics."""
+    """The topic that the client reads; empty if it reads several."""
     partition: int
-    """-1 if the client reads several partitions."""
+    """The partition that the client reads; -1 if it reads several."""
     offset: int
     """Where it begins in this partition; -1 for several."""
     partitions: int
@@ -261,10 +261,10 @@ class SignInFailed(Trace, frozen=True):
     `core/refusals.py`."""
 
     user: str
-    """As whom the client wanted to authenticate; empty if it has not said so."""
+    """The user as whom the client tried to authenticate; empty if it has named none."""
     address: str
     mechanism: str
-    """Empty when the connection has failed before, in the TLS handshake."""
+    """The SASL mechanism; empty when the connection has failed before, in the TLS handshake."""
     cause: str
 
 
@@ -299,7 +299,7 @@ TEXT_MAX: Final = 255
 
 
 def clipped(text: str) -> str:
-    """The text, without its middle if it is longer than `TEXT_MAX`."""
+    """Return `text`, without its middle if it is longer than `TEXT_MAX`."""
     half = TEXT_MAX // 2
     return text if len(text) <= TEXT_MAX else f"{text[:half]}…{text[-half:]}"
 
@@ -333,7 +333,8 @@ class MemberChange:
 
 class MemberTrace(Trace, frozen=True):
     """Base class of the traces that explain a rebalance. `core/coordinators/groups/handovers.py`
-    limits their number, and their texts are `clipped`. Members have the names of `member_name`."""
+    limits their number, and their strings are cut by `shorten_text`. Members have the names of
+    `member_name`."""
 
     group: str
 
@@ -502,7 +503,7 @@ class DeadLettersWritten(PartitionTrace, frozen=True):
     to_topic: str
     to_partition: int
     to_offset: int
-    """That of the first letter. After a failure, this and the partition are -1."""
+    """The offset of the first dead letter. After a failure, this and the partition are -1."""
     failure: str
 
 
@@ -568,5 +569,5 @@ def encode(traces: Sequence[Trace]) -> bytes:
 
 
 def decode(data: bytes | bytearray | memoryview) -> list[AnyTrace]:
-    """Raises msgspec.DecodeError when `data` is not a list of traces."""
+    """Decode a list of traces. Raises msgspec.DecodeError if `data` is not one."""
     return _decoder.decode(data)

@@ -243,7 +243,8 @@ class Turn:
         self.wall_ms = 0
         """What the cluster's clock shows: only for the ages of records, and timestamps."""
         self.clock = REAL_TIME
-        """It says how `wall_ms` differs from the real time. Kept for later turns."""
+        """The cluster's clock, which says how `wall_ms` differs from the real time. It is kept for
+        later turns."""
         self.disk: list[DiskOperation] = []
         self.sends: list[Send] = []
         self.replies: list[Reply] = []
@@ -368,25 +369,28 @@ class World(Protocol):
     def trace(self, traces: list[Any]) -> None: ...
 
     def release(self) -> None:
-        """The turn is over: buffers without references may be reused."""
+        """End the turn, so that buffers without references may be reused."""
         ...
 
 
 class Core(Protocol):
+    """The state machine of a process. It takes events, does no I/O, and writes its output into a
+    `Turn`."""
+
     def handle(self, event: Event, turn: Turn) -> None:
         """Process one event. Its disk operations are carried out before `settle` is called."""
         ...
 
     def settle(self, turn: Turn) -> None:
-        """All writes of this turn have ended. Act on their results: raise high watermarks, push to
-        followers, and respond to requests.
+        """Act on the results of this turn's writes, which have all ended: raise high watermarks,
+        push to followers, and respond to requests.
 
         When it adds more disk operations, it is called again after them.
         """
         ...
 
     def disk_failed(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
-        """A disk operation other than an append has failed."""
+        """Handle the failure of a disk operation other than an append."""
         ...
 
 

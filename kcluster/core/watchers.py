@@ -55,7 +55,7 @@ class Watchers:
         return True
 
     def due(self, turn: Turn) -> list[int]:
-        """The watchers that receive changes now, without those whose lease has ended."""
+        """Return the watchers that receive changes now, and drop those whose lease has ended."""
         self._is_armed = False
         for source, lease in list(self._leases.items()):
             if lease.until_ms < turn.now_ms:
@@ -64,7 +64,8 @@ class Watchers:
         return list(self._leases)
 
     def number(self, source: int) -> tuple[int, int]:
-        """(request, number) to put into the next message to a watcher."""
+        """Return (request id, message number) for the next message to a watcher, and count that
+        message."""
         lease = self._leases[source]
         lease.sent += 1
         return lease.request, lease.sent - 1

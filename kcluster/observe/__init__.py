@@ -1,4 +1,4 @@
-"""This package tells the state of a cluster, and explains what has happened in it.
+"""This package reports the state of a cluster, and explains what has happened in it.
 
 remote/          the state and the events of any Kafka cluster, from Kafka's own requests
 files/           reads and checks the files of a cluster
@@ -8,7 +8,7 @@ watch            keeps a snapshot up to date with what the processes send
 clients          which Kafka clients are connected to each broker
 problems         what is wrong with a cluster, in words
 shortages        what a broker has run out of, in words
-held_back        transactions for whose end consumers wait
+held_back        open transactions that block read_committed consumers
 held_back_texts  describes those transactions in words
 metrics          a snapshot as Prometheus metrics
 metrics_server   serves these metrics over HTTP

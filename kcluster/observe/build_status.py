@@ -91,9 +91,12 @@ def build_snapshot(
     reports: dict[int, BrokerReport],
     partitions: Partitions | None = None,
 ) -> ClusterSnapshot:
-    """`reports` has an entry for each broker that has ever responded. `partitions` are those of the
+    """Combine the reports of all processes into one snapshot of the cluster.
+
+    `reports` has an entry for each broker that has ever responded. `partitions` is the cache of the
     last snapshot, which saves work. Raises UsageError when an older version of kcluster has started
-    the cluster: its coordinator has another id."""
+    the cluster: its coordinator has another id.
+    """
     brokers = {info.state.id: info for info in description.processes}
     coordinator = brokers.pop(COORDINATOR, None)
     if coordinator is None:
@@ -165,8 +168,8 @@ def _topic_settings(image: ClusterImage) -> dict[str, dict[str, str]]:
 
 
 def read_image(servers: BusClient, states: list[bus.ProcessState]) -> ClusterImage | None:
-    """The metadata image of the coordinator. When that does not respond, the newest image of the
-    brokers; None when nobody responds."""
+    """Request the metadata image from the coordinator. If it does not respond, return the newest
+    image of the brokers, or None if no process responds."""
     coordinator = [s for s in states if s.id == COORDINATOR and s.state == "running"]
     for group in (coordinator, running_brokers(states)):
         responses = servers.ask(group, monitoring.DescribeImage, REQUEST_MS)
@@ -181,7 +184,7 @@ def read_image(servers: BusClient, states: list[bus.ProcessState]) -> ClusterIma
 
 
 def image_of(metadata_offset: int, payload: Sequence[bytes]) -> ClusterImage:
-    """The image that a message `monitoring.Image` carries."""
+    """Decode the metadata image in the payload of a `monitoring.Image` message."""
     image = ClusterImage()
     for record in records.decode_all(payload[0]):
         image.replay(record)
@@ -211,12 +214,12 @@ def request_broker_reports(
 
 PARTITIONS_PER_MS = 1
 PAUSE_MS_MAX = 2_000
-"""After `Partitions` has built the status of some partitions, it waits for a time that depends on
-their number, and then takes new figures. So a large cluster can be watched with little work."""
+"""The longest pause between two updates of `PartitionStatusCache`. The pause grows with the number
+of partitions that were rebuilt, so watching a large cluster takes little work."""
 
 
 class Partitions:
-    """All partitions, and what is counted over them.
+    """The status of all partitions, with totals for the cluster and for each broker.
 
     A caller that builds many snapshots keeps this object, so that only partitions whose replicas
     have changed are built again.
@@ -250,7 +253,8 @@ class Partitions:
         now_ms: int,
         options: dict[str, str],
     ) -> None:
-        """`options` are the settings with which the cluster was started."""
+        """Rebuild the status of the partitions that have changed. `options` are the settings with
+        which the cluster was started."""
         sources = [(report, report.is_current) for report in reports.values()]
         changed: set[Key] = set()
         if image is not self._image:
@@ -279,7 +283,7 @@ class Partitions:
         self._count()
 
     def _apply_image(self, image: ClusterImage, options: dict[str, str]) -> set[Key]:
-        """Returns the partitions whose metadata differ from those of the last image."""
+        """Store a new metadata image, and return the partitions whose metadata has changed."""
         before, self._image = self._states, image
         self._states = {
             (name, index): state
@@ -353,7 +357,7 @@ def _replica(
     report: BrokerReport | None,
     leader: monitoring.ReplicaState | None,
 ) -> ReplicaStatus:
-    """`leader` is the state of the leader's replica."""
+    """Build the status of one broker's replica. `leader` is the state of the leader's replica."""
     is_current = report is not None and report.is_current
     state = report.replicas.get(key) if report is not None else None
     is_leader = broker == partition.leader
@@ -418,7 +422,7 @@ def _broker(
 
 
 def _disk(directory: str) -> tuple[int, int] | tuple[None, None]:
-    """(bytes used, bytes free) on the file system of `directory`."""
+    """Return (bytes used, bytes free) for the file system of `directory`."""
     try:
         usage = os.statvfs(directory)
     except OSError:

@@ -55,7 +55,7 @@ booted. Events of several processes may be out of order by less."""
 class Change(msgspec.Struct, frozen=True):
     seq: int
     at_ms: int
-    """Wall clock."""
+    """The wall-clock time of the change."""
     kind: str
     """created, deleted, leader, isr, leads, committed, truncated, lost, offline or reassign; gap
     where events are missing."""
@@ -83,8 +83,8 @@ class History(msgspec.Struct, frozen=True):
     changes: list[Change]
     leaderships: list[Leadership]
     earlier_ends: list[Change] = []
-    """The last end of each process before `journal_begins_ms`, as changes of the kind `ended`. What
-    followed from them for the partition is not known. Empty if the history is whole."""
+    """The last exit of each process before `journal_begins_ms`, as changes of the kind `ended`.
+    Their effect on the partition is not known. Empty if the history is complete."""
 
     @property
     def tp(self) -> TopicPartition:
@@ -106,7 +106,8 @@ def empty_history(events: Sequence[ClusterEvent], tp: TopicPartition, clock: Clo
 
 
 def explain(events: Iterable[ClusterEvent], tp: TopicPartition, clock: Clock) -> History | None:
-    """The history of `tp`, or None when no event is about it. `events` are in journal order."""
+    """Return the history of `tp` with the cause of each change, or None if no event is about it.
+    `events` are in journal order."""
     return explain_all(events, [tp], clock).get(tp)
 
 
@@ -184,7 +185,8 @@ class _PartitionHistory:
     """Builds the changes of one partition, event by event."""
 
     def __init__(self, tp: TopicPartition, processes: ProcessHistories) -> None:
-        """The caller applies the events about processes to `processes`, in turn with the others."""
+        """The caller applies the process events to `processes`, in time order with the events of
+        this partition."""
         self.is_known = False
         self.is_whole = False
         self.changes: list[Change] = []
@@ -283,7 +285,7 @@ class _PartitionHistory:
             self._losses(event, first, end)
 
     def _losses(self, event: ClusterEvent, first: int, end: int) -> None:
-        """The records from `first` up to `end`, exclusive, are in no log any more."""
+        """Report that the records from `first` up to `end` (exclusive) are no longer in any log."""
         one = end == first + 1
         records = f"{counted(end - first, 'record')} {'is' if one else 'are'} gone"
         offsets = f"offset {first}" if one else f"offsets {first} to {end - 1}"
@@ -430,7 +432,6 @@ class _PartitionHistory:
         return [first, text, *silence]
 
     def _why_added(self, event: ClusterEvent, id: int) -> list[str]:
-        """Why the broker was added to the ISR."""
         elected = self._elections.get(decision(event))
         if elected and elected.leader == id and elected.source in ("elr", *UNSAFE_SOURCES):
             return [f"broker {id} was {SOURCES[elected.source]}"]

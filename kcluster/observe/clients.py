@@ -9,7 +9,7 @@ from kcluster.wire.bus import monitoring
 from kcluster.wire.security import ANONYMOUS
 
 PRODUCERS_MS: Final = 1_000
-"""How long `producers` waits for a broker."""
+"""How long `producer_connections` waits for a broker."""
 
 
 class ClientRow(NamedTuple):
@@ -58,7 +58,8 @@ def producers(
 
 
 def client_rows(found: dict[int, list[monitoring.ClientConnection]]) -> dict[ClientRow, list[int]]:
-    """The clients in a result of `connected_clients`, with the broker of each connection."""
+    """Group the result of `connected_clients` by client. Each row maps to the broker id of each of
+    the client's connections."""
     clients: dict[ClientRow, list[tuple[int, monitoring.ClientConnection]]] = {}
     for broker, connections in found.items():
         for each in connections:

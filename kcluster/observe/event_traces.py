@@ -91,7 +91,7 @@ class FaultHealed(Action, frozen=True):
 
 
 class FaultEnded(Action, frozen=True):
-    """A fault has ended without a command, for example because its time was over."""
+    """A fault has ended without a command, for example because its duration has expired."""
 
     fault: int
 
@@ -104,8 +104,9 @@ T = TypeVar("T", bound=Trace | Action)
 
 
 def trace_of(event: ClusterEvent) -> Trace | Action | None:
-    """The event as a struct. Fields that an older release did not write have their defaults. None
-    when the event has no class here, or its fields do not fit the class."""
+    """Convert a journal event to the typed struct of its kind. Fields that an older release did not
+    write have their defaults. Return None if the event has no class here, or its fields do not fit
+    the class."""
     kind = CLASSES.get(event.event)
     try:
         return None if kind is None else read_as(event, kind)

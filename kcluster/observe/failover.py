@@ -25,7 +25,7 @@ PATIENCE_MS = 200
 
 
 class Failover:
-    """Runs any number of kills, one after another."""
+    """Kills processes, one command after another, and records the timeline of each failover."""
 
     def __init__(
         self,
@@ -72,13 +72,14 @@ class Failover:
         return timeline
 
     def idle(self, until_s: float) -> None:
-        """Wait until `until_s` (monotonic) and drop the events: a follower has to read them all."""
+        """Wait until `until_s` (monotonic time) and discard the events, because a subscriber has to
+        read all of them."""
         for _ in self._next_events():
             if clock.monotonic() >= until_s or self._is_over():
                 return
 
     def _next_events(self) -> Iterator[tuple[list[ClusterEvent], bool]]:
-        """Yields new events, and False when events before them are missing."""
+        """Yield (new events, whether no events are missing before them)."""
         yield [], True
         for events in self._events:
             is_whole = not events or self._last_seq < 0 or events[0].seq == self._last_seq + 1

@@ -1,4 +1,5 @@
-"""The faults in a journal, as causes of what followed. No I/O."""
+"""Tracks when each injected fault was active, so that later events can name it as their cause. No
+I/O."""
 
 from __future__ import annotations
 
@@ -94,7 +95,8 @@ def holds_up(fault: LinkFault | DiskFault, one: int, other: int, *, is_slow_disk
 
 
 def parse_fault(kind: str, target: str) -> LinkFault | DiskFault | None:
-    """The processes that a fault of a link or a disk affects. None for other kinds."""
+    """Parse the target of a link or disk fault, which names the affected processes. Return None for
+    other kinds of fault."""
     try:
         match kind:
             case "link":
@@ -107,9 +109,9 @@ def parse_fault(kind: str, target: str) -> LinkFault | DiskFault | None:
 
 
 def count_struck(events: Iterable[ClusterEvent], first_ms: int, last_ms: int) -> int:
-    """How many faults commands have caused in this time, which is inclusive and by the wall clock.
-    Each process counts that was killed, stopped or paused, as does each `kcluster fault` and each
-    move of the clock."""
+    """Count the faults that commands have injected from `first_ms` to `last_ms` (wall clock,
+    inclusive). Each process that was killed, stopped or paused counts, as does each `kcluster
+    fault` and each move of the clock."""
     return sum(
         event.event in STRIKES
         and first_ms <= event.at_ms <= last_ms

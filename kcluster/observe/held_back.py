@@ -18,7 +18,7 @@ UNREPORTED_MS: Final = 3_000
 reported the transaction."""
 
 Coordinated = dict[int, monitoring.CoordinatedTransaction]
-"""By producer id."""
+"""The transactions that the transaction coordinators have reported, by producer id."""
 
 
 class HeldBack(msgspec.Struct, frozen=True):
@@ -28,12 +28,13 @@ class HeldBack(msgspec.Struct, frozen=True):
     transactional_id: str | None
     """None when no transaction coordinator has reported it, for example because it hangs."""
     since_ms: int
-    """Wall clock time when the transaction began; without a transactional id, of its last
-    record."""
+    """The wall-clock time at which the transaction began. Without a transactional id, it is the
+    time of its last record."""
 
 
 def last_stable_offset(leader: monitoring.ReplicaState | None) -> int | None:
-    """Consumers with read_committed read up to here (TXN-3)."""
+    """Return the offset up to which read_committed consumers can read (TXN-3), or None if the
+    leader's state is not known."""
     if leader is None:
         return None
     oldest = leader.transaction
@@ -45,7 +46,8 @@ def last_stable_offset(leader: monitoring.ReplicaState | None) -> int | None:
 def held_back(
     leader: monitoring.ReplicaState | None, coordinated: Coordinated, now_ms: int
 ) -> HeldBack | None:
-    """None while there is no transaction, or it is young: most end within milliseconds."""
+    """Return the open transaction that holds back the partition's last stable offset. Return None
+    if there is none or it is still young, because most end within milliseconds."""
     oldest = leader.transaction if leader is not None else None
     if oldest is None:
         return None

@@ -24,15 +24,15 @@ class Leadership(msgspec.Struct, frozen=True):
     leader: int
     leader_epoch: int
     leader_before: int
-    """The leader of the leadership before; -1 if the journal has none."""
+    """The previous leader; -1 if the journal has none."""
     epoch_before: int
     log_end_offset: int
     """The end of the leader's log when it began. What earlier leaders had from there on is lost."""
     source: str
-    """How the leader was elected, as in the trace `Elected`; unclean or lossy if an election since
-    the leadership before was."""
+    """How the leader was elected, as in the trace `Elected`. It is unclean or lossy if any election
+    since the previous leadership was."""
     causes: Sequence[str]
-    """Why the leadership before ended, the nearest cause first."""
+    """Why the previous leadership ended, with the nearest cause first."""
 
 
 class Leaderships:
@@ -43,7 +43,7 @@ class Leaderships:
         self._leader = self._epoch = -1
 
     def begin_anew(self) -> None:
-        """The topic was created, so epochs begin at 0 again."""
+        """Forget the earlier epochs, because they restart at 0 when the topic is created again."""
         self._elections.clear()
         self._leader = self._epoch = -1
 
@@ -51,7 +51,7 @@ class Leaderships:
         self._elections[leader_epoch] = source, causes
 
     def began(self, event: ClusterEvent, trace: BecameLeader) -> None:
-        """The process that reports the event has become the leader."""
+        """Record that the broker that reported the event has become the leader."""
         epoch = trace.leader_epoch
         if epoch <= self._epoch:
             return

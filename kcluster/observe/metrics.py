@@ -36,8 +36,8 @@ Family = TypeVar("Family", GaugeMetricFamily, CounterMetricFamily)
 
 
 class _Subjects(Generic[T]):
-    """Brokers, partitions or the like. A metric has a sample for each of them, unless its `value`
-    is None for that one."""
+    """Builds metrics with one labelled sample for each subject, such as each broker or partition. A
+    subject for which `value` returns None has no sample."""
 
     def __init__(self, labels: str, subjects: Mapping[tuple[str | int, ...], T]) -> None:
         """`labels` has the names of the labels, and each key of `subjects` their values."""
@@ -153,7 +153,8 @@ def _brokers(snapshot: ClusterSnapshot) -> Iterator[Metric]:
 
 
 def _traffic(counters: Mapping[int, Counters]) -> Iterator[Metric]:
-    """`counters` has those of each broker that has responded."""
+    """Yield the byte, record, request and throttle metrics. `counters` has an entry for each broker
+    that has responded."""
     topics = _Subjects(
         "broker topic",
         {(id, name): c.topics[name] for id, c in counters.items() for name in sorted(c.topics)},

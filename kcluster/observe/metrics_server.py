@@ -73,7 +73,7 @@ class ClusterCollector:
         self._watch.close()
 
     def wait(self) -> None:
-        """Wait until the cluster has ended, and raise the error that showed it."""
+        """Block until the cluster has stopped, and raise the error that revealed it."""
         while not self._ended.wait(1.0):
             pass
         if self._problem is not None:

@@ -17,8 +17,8 @@ WIDTH: Final = 110
 
 
 AWAY_NS: Final = 10 * 10**9
-"""When a process was away for longer than this, only the time after its return says something about
-the cluster."""
+"""When a process was down for longer than this, the time to get in sync is counted from its return,
+because only that says something about the cluster."""
 
 LATE_NS: Final = 500 * 10**6
 """When the first record comes this long after the election, the sentence says what happened in
@@ -29,7 +29,8 @@ FOLLOWS_NS: Final = 2 * 10**9
 up to a second before they try again."""
 
 RETURNS: Final = {"paused": "it was resumed", "silent": "it was back", "fault": "the fault ended"}
-"""By the kind of an outage in which the old leader keeps its connections: what ends it."""
+"""The words for the event that ends an outage, for each kind in which the old leader keeps its
+connections."""
 
 
 def sentence(outage: Outage, width: int = WIDTH) -> str:

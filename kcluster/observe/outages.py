@@ -37,7 +37,8 @@ BEFORE_MS: Final = 2_000
 """A partition counts as written when its log has grown in about this time before the outage."""
 
 BUSY: Final = 4
-"""Partitions that get up to this many times fewer records than the busiest one count as written."""
+"""A partition counts as being written to if it gets at least 1/BUSY of the records of the busiest
+partition."""
 
 WRITES_NS: Final = 60 * 10**9
 """When the first record under a new leader comes later than this after its election, nobody wanted
@@ -64,7 +65,7 @@ REMOVALS: Final = (
 
 
 class Spans:
-    """For how long partitions were in a bad state."""
+    """Measures how long partitions were in a bad state, such as without a leader."""
 
     def __init__(self) -> None:
         self.partitions: set[TopicPartition] = set()
@@ -79,7 +80,7 @@ class Spans:
         self.open.setdefault(tp, at_ns)
 
     def end(self, tp: TopicPartition, at_ns: int) -> bool:
-        """Returns whether the partition was in the state."""
+        """Record that the partition has left the state, and return whether it was in it."""
         since_ns = self.open.pop(tp, None)
         if since_ns is not None:
             self.longest_ns = max(self.longest_ns, at_ns - since_ns)
@@ -131,10 +132,9 @@ class Outage:
         self.last_ns = begun.monotonic_ns
         """The time of its last event."""
         self.facts: tuple[tuple[int, bool], list[str]] = ((0, False), [])
-        """What `outage_texts.facts` has found, and the state to which it belongs."""
+        """The cached result of `outage_effects`, after the state for which it was computed."""
 
     def add(self, event: ClusterEvent) -> None:
-        """Add an event to this outage."""
         if event is self._last:
             return
         self._last = event
@@ -174,7 +174,8 @@ class Outage:
 
     @property
     def slowest_write(self) -> FirstWrite | None:
-        """The last of the first records under new leaders. None when no event reports one."""
+        """For each partition whose leader changed there is a first committed record; return the
+        latest of them. Return None if no event reports one."""
         within_ns = GUESSED_NS if self.written is None else WRITES_NS
         return max(
             (
@@ -254,8 +255,8 @@ class Outages:
     # --- processes ------------------------------------------------------------------------
 
     def _begin_or_extend(self, kind: str, event: ClusterEvent, begun_ns: int = 0) -> None:
-        """Something has happened to the process, which begins an outage or belongs to the last
-        one."""
+        """Start an outage for the event's process, or add the process to the last outage if that is
+        of the same kind and has just begun."""
         id, at = event.broker, begun_ns or event.monotonic_ns
         before = self._of.get(id)
         last = self.found[-1] if self.found else None
@@ -373,7 +374,8 @@ class Outages:
                 self._mark_back(outage, id)
 
     def _mark_back(self, outage: Outage, id: int) -> None:
-        """The outage has no effect on the process any more, or a later outage has begun."""
+        """Take a process out of an outage, because it has recovered or a later outage has begun.
+        The outage ends with its last process."""
         outage.away.discard(id)
         if self._of.get(id) is outage:
             del self._of[id]

@@ -18,7 +18,7 @@ class PartitionCounts(msgspec.Struct):
     """Without a leader."""
     under_replicated: int = 0
     lossy: int = 0
-    """Records may be missing."""
+    """Partitions in which records may be missing."""
     failed_logs: list[str] = []
     """Descriptions of all failed logs."""
 

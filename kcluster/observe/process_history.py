@@ -35,7 +35,7 @@ result that differs by more than this. The monotonic clock is wrong then: it beg
 machine boots, and stops while it sleeps."""
 
 Decision = tuple[int, int, int]
-"""A key that all events of one turn of a process share."""
+"""A key that is equal for all events that a process traced in one iteration of its event loop."""
 
 
 class ProcessHistories:
@@ -162,11 +162,13 @@ class ProcessHistories:
         return [f"broker {id} registered without records that it had acknowledged"]
 
     def absence(self, id: int) -> list[str]:
-        """The broker had not registered when the coordinator ended its wait after a restart."""
+        """Explain that the broker had not registered when the restarted controller stopped waiting
+        for it."""
         return [*self.start(f"broker {id} did not register in time"), self.end(id)]
 
     def start(self, consequence: str) -> list[str]:
-        """The last start of the coordinator, as the cause of `consequence`."""
+        """Return a chain of causes that names the last restart of the controller as the reason for
+        `consequence`, or only `consequence` if the journal has no restart."""
         ready = self.last(COORDINATOR, Ready)
         if ready is None:
             return [consequence]
@@ -205,7 +207,8 @@ def ms(earlier: ClusterEvent, later: ClusterEvent) -> str:
 
 
 def duration(ms: float) -> str:
-    """Tenths of a ms below 10 ms, and whole ms up to a minute, so that times can be compared."""
+    """Format a duration with tenths of a ms below 10 ms, and with whole ms up to a minute, so that
+    times can be compared."""
     if ms < 10:
         return f"{ms:.1f} ms"
     return f"{ms:,.0f} ms" if ms < 60_000 else duration_text(ms)

@@ -17,11 +17,11 @@ STALLED_S: Final = 30.0
 """A wait without a timeout ends after this time without progress."""
 
 Distances = Iterable[tuple[Hashable, float]]
-"""Parts of a cluster, each with its distance."""
+"""Pairs of a part of the cluster and its distance from the healthy state (0 is healthy)."""
 
 
 class RecoveryDeadline:
-    """The end of one wait. Times are monotonic, in seconds."""
+    """Decides when to give up waiting for a cluster to recover. Times are monotonic, in seconds."""
 
     def __init__(self, now_s: float, timeout_s: float | None) -> None:
         """With `timeout_s`, the wait ends after that time, whether there is progress or not."""
@@ -44,8 +44,9 @@ class RecoveryDeadline:
 
 
 def distances_of(snapshot: ClusterSnapshot) -> Iterator[tuple[Hashable, float]]:
-    """Brokers have to recover their logs and to be unfenced, partitions need a leader, and replicas
-    have to catch up."""
+    """Yield how far each part of the cluster is from healthy, as a number that falls to 0. Brokers
+    have to recover their logs and be unfenced, partitions need a leader, and replicas have to catch
+    up."""
     yield "coordinator", snapshot.coordinator.state != "running"
     for broker in snapshot.brokers:
         yield f"session of {broker.id}", broker.session_left_ms

@@ -49,7 +49,7 @@ TOO_LATE: Final = frozenset(
 
 class Step(msgspec.Struct, frozen=True):
     at_ms: int
-    """The time is that of the wall clock."""
+    """The wall-clock time of the step."""
     kind: str
     """One of `MemberChange`; or, without a member: topics, coordinator, converted or other."""
     text: str
@@ -116,7 +116,8 @@ def is_about(event: ClusterEvent, group: str) -> bool:
 
 
 def explain_group(events: Sequence[ClusterEvent], group: str, clock: Clock) -> GroupHistory:
-    """`events` are in journal order."""
+    """Build the history of a group's rebalances, with their causes. `events` are in journal
+    order."""
     own = [(event, trace_of(event)) for event in events if is_about(event, group)]
     places = [trace.offsets_partition for _, trace in own if isinstance(trace, t.GroupSettled)]
     led = explain(events, TopicPartition(OFFSETS_TOPIC, places[-1]), clock) if places else None
@@ -187,7 +188,7 @@ class _Reader:
                 self._open, self._has_members = None, False
 
     def elected(self, change: Change) -> None:
-        """The partition of `__consumer_offsets` that has the group has got another leader."""
+        """Record that the group's partition of `__consumer_offsets` has a new leader."""
         what = f"broker {change.leader} became the group coordinator"
         if change.leader == NO_LEADER:
             what = "the group had no coordinator"
@@ -199,8 +200,8 @@ class _Reader:
             self.entries.append(Entry("coordinator", step.at_ms, step.at_ms, steps=[step]))
 
     def _running(self, at_ms: int, *, continues: bool = False) -> Entry:
-        """The rebalance that is in progress. `continues`: an event belongs to the last one even if
-        that has an end."""
+        """Return the rebalance in progress, or start one. With `continues`, reopen the last one
+        even if it has ended."""
         if self._open is None or (self._open.ended_ms is not None and not continues):
             self._open, self._has_lost_times = Entry("rebalance", at_ms), False
             self.entries.append(self._open)
@@ -265,7 +266,7 @@ class _Reader:
 
 
 class TextLine(NamedTuple):
-    """A line about an entry."""
+    """One line of output about an entry of a group's history."""
 
     at_ms: int | None
     kind: str
@@ -274,7 +275,7 @@ class TextLine(NamedTuple):
 
 
 def lines_of(entry: Entry) -> Iterator[TextLine]:
-    """The first line says what the entry is. The others have its details in the order of time."""
+    """Yield the lines of output for an entry: a headline, and then its details in time order."""
     yield TextLine(entry.at_ms, "head", _head(entry))
     if entry.kind in ("coordinator", "epoch"):
         return  # The first line has their only step.

@@ -24,10 +24,10 @@ TYPE: Final = "share"
 """The type of the events about such records."""
 
 SEARCHED: Final = 100
-"""An earlier delivery is searched among so many events of its group and partition."""
+"""How many earlier events of the same group and partition are searched for a previous delivery."""
 
 SHOWN: Final = 10
-"""How many ranges are put into words."""
+"""The largest number of record ranges that are described in the output."""
 
 
 class Delivery(msgspec.Struct, frozen=True):
@@ -42,7 +42,7 @@ class Delivery(msgspec.Struct, frozen=True):
 
 
 class DeadLetters(t.DeadLettersWritten, frozen=True, tag=False):
-    """Where archived records went."""
+    """A write of archived records to a dead-letter topic, with its time."""
 
     at_ms: int
 
@@ -67,8 +67,8 @@ class ReturnedRecords(msgspec.Struct, frozen=True):
 
 
 def returned_records(events: Iterable[ClusterEvent]) -> list[ReturnedRecords]:
-    """The ranges that were delivered most often come first, and of those the newest. `events` are
-    in journal order."""
+    """Collect the record ranges that members of share groups did not accept. Those delivered most
+    often come first, and of those the newest. `events` are in journal order."""
     ranges: dict[int, ReturnedRecords] = {}
     recent: defaultdict[tuple[str, str, int], deque[tuple[int, ReturnedRecords]]]
     recent = defaultdict(lambda: deque(maxlen=SEARCHED))
@@ -99,7 +99,7 @@ def returned_records(events: Iterable[ClusterEvent]) -> list[ReturnedRecords]:
 
 
 def dead_letters(events: Iterable[ClusterEvent]) -> list[DeadLetters]:
-    """What these events say about dead letters, in their order."""
+    """Return the writes to dead-letter topics among these events, in order."""
     return [
         DeadLetters(**msgspec.structs.asdict(trace), at_ms=event.at_ms)
         for event in events
@@ -108,8 +108,8 @@ def dead_letters(events: Iterable[ClusterEvent]) -> list[DeadLetters]:
 
 
 def returned_lines(ranges: Sequence[ReturnedRecords]) -> Iterator[tuple[int | None, str, str]]:
-    """(time, kind, text) of the lines about the first ranges. The kinds are those of
-    `rebalances.Said`."""
+    """Yield (time, kind, text) for each line of output about the first SHOWN ranges. The kinds are
+    those of `rebalances.TextLine`."""
     for each in ranges[:SHOWN]:
         what = f"{each.topic}-{each.partition} {offsets_text(each.first_offset, each.last_offset)}"
         end = "archived" if each.is_archived else "came back"

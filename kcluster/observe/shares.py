@@ -23,10 +23,12 @@ InFlight = dict[TopicPartition, SharePartitionState]
 def in_flight(
     control: ControlClient, servers: BusClient, group: str | None = None
 ) -> dict[str, InFlight]:
-    """The state of each partition of this group, or of all, by the name of the group.
+    """Request the in-flight records of each partition of this share group, or of all groups, and
+    return them by group name.
 
     A broker that does not respond in time is left out. Raises UsageError when the supervisor does
-    not respond."""
+    not respond.
+    """
     running = running_brokers(control.states())
     responses = servers.ask(running, lambda number: DescribeShares(number, group))
     return newest(
@@ -38,8 +40,9 @@ def in_flight(
 
 
 def newest(states: Iterable[SharePartitionState]) -> dict[str, InFlight]:
-    """One state of each partition: that of its leader, which alone knows the locks, or else the
-    stored one. Of two leaders, one is deposed, and its start offset cannot be the higher one."""
+    """Choose one state for each group and partition: that of the leader, which alone knows the
+    locks, or else the stored one. If two brokers claim to lead, the higher start offset wins,
+    because a deposed leader cannot have it."""
     groups: dict[str, InFlight] = {}
     for state in sorted(states, key=lambda s: (s.topic, s.partition, s.is_live, s.start_offset)):
         groups.setdefault(state.group, {})[TopicPartition(state.topic, state.partition)] = state
@@ -47,7 +50,6 @@ def newest(states: Iterable[SharePartitionState]) -> dict[str, InFlight]:
 
 
 def count(ranges: Iterable[ShareRange]) -> int:
-    """The number of offsets in these ranges."""
     return sum(each.last_offset - each.first_offset + 1 for each in ranges)
 
 
@@ -81,7 +83,8 @@ def repeated_text(states: Iterable[SharePartitionState]) -> str:
 
 
 def letter_text(state: SharePartitionState) -> str:
-    """What archiving records wait for."""
+    """Describe the write to the dead-letter topic for which records in the state "archiving"
+    wait."""
     return f"the write to {state.dead_letter_topic or 'the dead-letter topic'}"
 
 

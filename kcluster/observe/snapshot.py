@@ -1,6 +1,6 @@
 """The state of a cluster as one value, which `status`, `top` and the metrics show.
 
-`build_status.py` makes it for a local cluster, and the package `external` for any other Kafka.
+`build_status.py` makes it for a local cluster, and the package `remote` for any other Kafka.
 Fields are None where a source did not respond.
 
 Tools read these field names from the JSON output, so they do not change. `SCHEMA` rises when the
@@ -38,7 +38,7 @@ class ReplicaStatus(msgspec.Struct, frozen=True, gc=False):
     """The number of records that the leader has and this replica lacks. None when one of the two
     positions is not known. For a broker that is down, its last known position counts."""
     size: int | None = None
-    """Bytes."""
+    """The size of the log in bytes."""
     segments: list[tuple[int, int]] = []
     """(base offset, bytes) of each segment, oldest first. The last one is the active segment."""
     problem: str = ""
@@ -105,7 +105,7 @@ class BrokerStatus(msgspec.Struct, frozen=True):
     incarnation: int = 0
     broker_epoch: int | None = None
     rss: int = 0
-    """Bytes."""
+    """The resident memory in bytes."""
     cpu_ms: int = 0
     starts: int = 0
     since_ms: int = 0
@@ -131,7 +131,8 @@ class BrokerStatus(msgspec.Struct, frozen=True):
     unrecovered_bytes: int | None = None
     """The bytes that are left while the broker recovers its logs at a start."""
     session_left_ms: int = 0
-    """After a silent end: for how much longer the controller can take the broker for running."""
+    """After a silent kill: the time left until the broker's session expires and the controller
+    notices."""
 
     @property
     def disk_share(self) -> float | None:

@@ -141,7 +141,8 @@ class Timeline:
     # --- input ----------------------------------------------------------------------------
 
     def add_kill(self, moments: Iterable[Moment]) -> None:
-        """The supervisor's response to the kill. Call this before `add_events`."""
+        """Record the times in the supervisor's response to the kill. Call this before
+        `add_events`."""
         for moment in moments:
             victim = self.victims[moment.id]
             victim.incarnation = moment.incarnation
@@ -161,7 +162,7 @@ class Timeline:
     def add_state(
         self, image: ClusterImage | None, states: Iterable[ProcessState], now_ns: int
     ) -> None:
-        """The state of the cluster at `now_ns`, to find steps whose events were missed."""
+        """Use the state of the cluster at `now_ns` to find the steps whose events were missed."""
         for state in states:
             victim = self.victims.get(state.id)
             if victim is None:
@@ -278,7 +279,7 @@ class Timeline:
             self._epochs[tp] = trace.leader_epoch - 1
 
     def _forget(self, tp: TopicPartition) -> None:
-        """The topic was deleted, so its partitions do not count any more."""
+        """Stop tracking a partition, because its topic was deleted."""
         self._epochs.pop(tp, None)
         for victim in self.victims.values():
             victim.led.pop(tp, None)

@@ -1,10 +1,10 @@
-"""This package starts, watches and ends the processes of a cluster. Begin with `supervisor/`.
+"""This package starts, monitors and stops the processes of a cluster. Begin with `supervisor/`.
 
     supervisor --fork--> zygote --double fork--> coordinator, broker 1, broker 2, ...
 
 On Linux, the supervisor is a subreaper (prctl(2)), so the kernel makes it the parent of each server
-that the zygote has forked. It therefore receives their exit statuses. When the supervisor ends, the
-kernel ends the servers, too. On other systems, the zygote does both (`servers/zygote.py`).
+that the zygote has forked. It therefore receives their exit statuses. When the supervisor exits,
+the kernel kills the servers, too. On other systems, the zygote does both (`servers/zygote.py`).
 
 supervisor/    the parent of all servers, which carries out the commands of clients
 servers/       the processes of brokers, the controller, compactors and the schema registry
@@ -13,10 +13,10 @@ network/       the ports, listeners and unix sockets of a cluster
 launch         starts a supervisor process
 __main__       the entry point of that process
 programs       runs the programs of users
-inherited      undoes what a process inherits from the program that has started the cluster
-lean_start     makes each process import less, and so start faster
+parent_state   undoes what a process inherits from the program that has started the cluster
+fast_startup   makes each process import less, and so start faster
 worker         calls a function in a child process, such as a load or a scenario
 check_machine  the checks of this machine in `kcluster doctor`
 check_cluster  the checks of one cluster in `kcluster doctor`
-force          kills a cluster whose supervisor does not respond
+force_kill     kills a cluster whose supervisor does not respond
 """

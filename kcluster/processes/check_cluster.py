@@ -60,7 +60,8 @@ def check_cluster(name: str) -> Iterator[Finding]:
 
 
 def _check_certificate(name: str, directory: Path, *, is_running: bool) -> Iterator[Finding]:
-    """A start replaces a certificate that is not good, so that counts only while brokers run."""
+    """Warn about a broker certificate that is invalid or expires soon. Only a running cluster is
+    checked, because a start replaces such a certificate."""
     now = certificates.current(directory)
     if now is None or not is_running:
         return

@@ -51,7 +51,7 @@ class Finding(msgspec.Struct, frozen=True):
 
 
 def check_machine(data: Path) -> Iterator[Finding]:
-    """`data` is the directory with the data of clusters."""
+    """Run all checks of this machine. `data` is the directory with the data of clusters."""
     yield check_python(sys.version_info[:3])
     yield check_kernel()
     yield check_dependencies(requirements())
@@ -110,7 +110,8 @@ def requirements() -> list[str]:
 
 
 def check_extra(name: str) -> Finding:
-    """A missing extra is only a warning, because clusters run without it."""
+    """Check that the packages of an optional extra are installed. A missing extra is only a
+    warning, because clusters run without it."""
     extra = EXTRAS[name]
     # The command of uv removes the extras that it does not name, so each hint names all.
     finding = check_dependencies(list(extra.modules), *EXTRAS)
@@ -163,7 +164,7 @@ def _numbers(version: str) -> list[int]:
 
 
 def check_files(soft: int, hard: int) -> Finding:
-    """The limits of open files. Servers raise the soft limit to the hard one."""
+    """Check the limits of open files. Servers raise the soft limit to the hard one."""
     text = f"{_limit(soft)}, servers raise it to {_limit(hard)}"
     if 0 <= hard < FILES_MIN:
         return Finding("descriptors", WRONG, f"{text}: too few for a broker", "ulimit -Hn 65536")
@@ -209,7 +210,7 @@ def check_memory() -> Iterator[Finding]:
 
 
 def check_sockets() -> Iterator[Finding]:
-    """Whether there is a directory for the unix sockets of servers."""
+    """Check that there is a usable directory for the unix sockets of servers."""
     for base in bases():
         if len(os.fsencode(base)) + 10 > SOCKET_PATH_MAX:
             yield Finding("sockets", WARNING, f"{base} is too long a path for a unix socket",

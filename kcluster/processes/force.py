@@ -18,7 +18,7 @@ ENDS_S = 10.0
 def kill_cluster(name: str, directory: Path) -> bool:
     """Send SIGKILL to the supervisor, which has locked the cluster's directory, and to the servers,
     which have locked their data. Then record the cluster as stopped. Returns False when there were
-    none. Raises UsageError when a process does not end.
+    none. Raises UsageError when a process does not exit.
 
     Servers end with their supervisor. But a paused one may be left when it has lost its guard, too
     (`zygote.py`)."""
@@ -36,10 +36,10 @@ def kill_cluster(name: str, directory: Path) -> bool:
 
 
 def _kill_holder(directory: Path) -> bool:
-    """Kill the process that has locked the directory, and wait until it has ended. Returns False
+    """Kill the process that has locked the directory, and wait until it has exited. Returns False
     when there is none.
 
-    Its pid stands in the file `lock`. That may still be the pid of an earlier process, which
+    Its pid is stored in the file `lock`. That may still be the pid of an earlier process, which
     another program has by now. So the process must also have this file open."""
     pid, lock = holder(directory), directory / "lock"
     if not pid or not process_table.kill_if_open(pid, lock):

@@ -1,6 +1,6 @@
 """Starts a supervisor process. Used by the command line, the library and tests.
 
-    Launch()              starts the process, which begins to import the servers' code
+    SupervisorProcess()   starts the process, which begins to import the servers' code
     .write(Up as JSON)    sends the request as one line
     .lines()              yields the responses: Progress ... | Refused | Running
 
@@ -24,7 +24,8 @@ WAIT_POLL_S = 0.005
 
 
 class Launch:
-    """One supervisor process."""
+    """A handle on a supervisor that runs as a child process, with pipes for its request and
+    responses."""
 
     def __init__(self, module: str = MODULE) -> None:
         its_input, self._input = os.pipe()
@@ -44,14 +45,15 @@ class Launch:
         self._exit_code: int | None = None
 
     def write(self, line: bytes) -> None:
-        """Send one line. When the supervisor has ended, its reason is in `lines`."""
+        """Send one line. When the supervisor has exited, the reason is in `lines`."""
         try:
             os.write(self._input, line + b"\n")
         except BrokenPipeError:
             return
 
     def lines(self) -> Iterator[bytes]:
-        """Yield its lines until it ends or, when it is detached, until the cluster is up."""
+        """Yield the supervisor's output lines until it exits or, if it is detached, until the
+        cluster is up."""
         while True:
             line, newline, rest = self._unread.partition(b"\n")
             if newline:
@@ -65,16 +67,16 @@ class Launch:
 
     def close(self) -> None:
         """Close the pipes. A detached supervisor keeps running; one in the foreground, or without a
-        request, ends."""
+        request, exits."""
         for descriptor in (self._input, self._output):
             if descriptor >= 0:
                 os.close(descriptor)
         self._input = self._output = -1
 
     def wait(self, timeout_s: float | None = None) -> int:
-        """Wait for its end, and return the exit code, or minus the number of the signal that ended
-        it. The code is 0 when this program ignores SIGCHLD, or has collected it elsewhere. Raises
-        TimeoutError."""
+        """Wait for the supervisor to exit, and return the exit code, or minus the number of the
+        signal that ended it. The code is 0 when this program ignores SIGCHLD, or has collected it
+        elsewhere. Raises TimeoutError."""
         deadline = None if timeout_s is None else clock.monotonic() + timeout_s
         while self._exit_code is None:
             try:

@@ -7,8 +7,8 @@ mark finds a descendant that has left the group, as a daemon does.
 A program in the foreground stays in the group of this process, because it could otherwise not read
 from the terminal. It may leave processes behind, as Gradle does with its daemon.
 
-A guard ends the programs when this process is killed. It is a shell that reads from a pipe, and
-runs this module when the pipe closes.
+A guard process stops the programs when this process is killed. It is a shell that reads from a
+pipe, and runs this module when the pipe closes.
 """
 
 from __future__ import annotations
@@ -40,14 +40,15 @@ FOREGROUND: Final = "foreground/"
 """The marks of programs in the foreground begin with this text."""
 
 GUARD: Final = 'while read -r line; do pids=$line; done; exec "$@" $pids'
-"""Each line has the programs that run now, as `os.kill` takes them: minus the id of a process
-group, or the pid of a program in the foreground."""
+"""The shell script of the guard process. Each line that it reads lists the running programs, as
+`os.kill` takes them: minus the id of a process group, or the pid of a program in the foreground."""
 
 SIGNALLED: Final = 128
-"""A shell adds the number of the signal that has ended a program."""
+"""A shell reports a program that a signal has killed as this number plus the number of the
+signal."""
 
 END_S: Final = 10.0
-"""How long a program and its descendants have to end after SIGTERM, before they are killed."""
+"""How long a program and its descendants have to exit after SIGTERM, before they are killed."""
 POLL_S: Final = 0.02
 
 ROUNDS_MAX: Final = 20
@@ -55,7 +56,8 @@ ROUNDS_MAX: Final = 20
 
 
 class Programs:
-    """The programs that one piece of work has started, and a temporary directory for them."""
+    """Starts user programs, kills them with their descendants, and provides a temporary directory
+    for them."""
 
     def __init__(self) -> None:
         self.directory = Path(tempfile.mkdtemp(prefix="kcluster-program-"))
@@ -94,7 +96,7 @@ class Programs:
     def run(
         self, command: str, environment: Mapping[str, str], **more: Any
     ) -> subprocess.CompletedProcess[bytes]:
-        """Run a shell command to its end, with further arguments of `subprocess.run`."""
+        """Run a shell command until it exits, with further arguments of `subprocess.run`."""
         self._has_run_commands = True
         return subprocess.run(
             ["/bin/sh", "-c", command], env={**environment, MARK: self._mark}, check=False,
@@ -110,7 +112,7 @@ class Programs:
         return process.poll() is None or bool(_marked(self._marks[process]))
 
     def terminate(self, process: subprocess.Popen[bytes]) -> int | None:
-        """Return the exit code of a program that has ended. Otherwise, end it and its descendants
+        """Return the exit code of a program that has exited. Otherwise, stop it and its descendants
         with SIGTERM, kill what is left after `END_S`, and return None."""
         if (status := process.poll()) is not None:
             return shell_status(status)
@@ -205,7 +207,9 @@ def _kill(mark: str, targets: Collection[int]) -> None:
 
 
 def _end(directory: str, mark: str, *pids: str) -> None:
-    """The guard calls this. A program in the foreground decides by itself how it ends."""
+    """Stop the programs and delete their directory. The guard calls this when the parent process
+    has died. A program in the foreground gets only SIGTERM, so it decides by itself how it
+    exits."""
     targets = [*map(int, pids)]
     _each([pid for pid in targets if pid > 0], lambda pid: os.kill(pid, signal.SIGTERM))
     _kill(mark, [pid for pid in targets if pid < 0])

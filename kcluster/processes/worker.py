@@ -4,7 +4,7 @@
     Worker(function, task)  --- task ------->   function(task, on_progress, interrupts)
     .result(on_progress)    <-- progress ----   on_progress(value)
     .stop()                 --- stop ------->   the event of `interrupts` is set
-    .result returns, raises <-- Ended, Failed   the function returns or raises
+    .result returns, raises <-- outcome -----   the function returns or raises
 
 A worker is for work that must not share the GIL with its caller, or that the caller wants to kill.
 The two processes run the same code and share a private socket pair, so they pickle their messages.
@@ -33,17 +33,18 @@ from kcluster.errors import KclusterError, UsageError
 T = TypeVar("T")
 
 ORPHAN_S: Final = 4
-"""A worker ends at most this time after its parent, unless it is still needed."""
+"""A worker exits at most this long after its parent, unless it is still needed."""
 
 NEEDED_ORPHAN_S: Final = 60
-"""A worker that is still needed ends at most this time after its parent."""
+"""A worker that is still needed exits at most this long after its parent."""
 
 Interrupts = Callable[[], contextlib.AbstractContextManager[threading.Event]]
-"""A function enters this context when it can end in an orderly way. The event asks it to do so."""
+"""A context that a worker's function enters while it can stop gracefully. It yields an event that
+is set when the function should stop."""
 
 
 class WorkerDied(UsageError):
-    """The process of a worker has ended without a result, for example because it was killed."""
+    """The process of a worker has exited without a result, for example because it was killed."""
 
 
 class Ended(msgspec.Struct, frozen=True):
@@ -51,7 +52,8 @@ class Ended(msgspec.Struct, frozen=True):
 
 
 class Failed(msgspec.Struct, frozen=True):
-    """An error in parts, because pickle cannot call the constructor of every kind."""
+    """The error that a worker's function has raised. It is sent in parts, because pickle cannot
+    call the constructor of every exception class."""
 
     kind: type[KclusterError]
     args: tuple[object, ...]
@@ -67,7 +69,7 @@ class Worker(Generic[T]):
         is_needed: Callable[[], object] = bool,
     ) -> None:
         """Start the process. `name` says what it does, for errors and for `ps`. `function` may be
-        a dotted name, if the caller does not import it. A worker whose parent has ended gets more
+        a dotted name, if the caller does not import it. A worker whose parent has exited gets more
         time to clean up while `is_needed` returns true."""
         self._name = name
         self._connection, of_child = Pipe()
@@ -82,7 +84,7 @@ class Worker(Generic[T]):
         self._send((function, task, is_needed))
 
     def stop(self) -> None:
-        """Ask the function to end. The end of this process does the same."""
+        """Ask the function to stop. The exit of this process has the same effect."""
         self._send(None)
 
     def _send(self, message: object) -> None:
@@ -90,7 +92,7 @@ class Worker(Generic[T]):
             self._connection.send(message)
 
     def result(self, on_progress: Callable[[Any], object] = lambda _: None) -> T:
-        """Wait until the process has ended, and return the result of the function. Raises the
+        """Wait until the process has exited, and return the result of the function. Raises the
         function's error, or WorkerDied. Call it at once and in a thread, because the function waits
         when its progress is not read."""
         while not isinstance(message := self._receive(), Ended | Failed):
@@ -112,7 +114,8 @@ class Worker(Generic[T]):
 
 
 def serve() -> None:
-    """Run the child's side."""
+    """Run in the child process: receive the function and its task, call it, and send back the
+    outcome."""
     parent: Connection[Any, Any] = Connection(0)
     stops = threading.Event()
 

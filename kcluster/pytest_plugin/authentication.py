@@ -16,8 +16,9 @@ def security_of(client: ClientSecurity) -> Security:
 
 
 def settings_of(bootstrap: str, client: ClientSecurity, directory: Path) -> ClientSettings:
-    """Certificates and keys are written to `directory`, because other clients read them from
-    files. A token is left out: each library takes tokens in its own way."""
+    """Return the settings for clients of other libraries. Certificates and keys are written to
+    `directory`, because other clients read them from files. A token is left out: each library takes
+    tokens in its own way."""
     certificate = _write_pem(directory / "client.pem", client.certificate)
     return ClientSettings(
         bootstrap,

@@ -1,7 +1,7 @@
 """Starts the clusters of a test run, shares them between tests, and ends them.
 
     shared    a cluster that runs already and has the wanted arguments, reset; else a new one.
-              Below `kcluster run`, the cluster of that command
+              Under `kcluster run`, the cluster of that command
     kept      one for the whole session, which is repaired between tests and keeps its data
     fresh     a new one, which ends with the test
     factory   starts any number of new ones, which end with the test
@@ -38,7 +38,8 @@ SHARED_MAX: Final = 2
 """How many shared clusters run at the same time. Tests with different marks need different ones."""
 
 OF_RUN: Final = "kcluster run"
-"""Stands for the arguments of the cluster of `kcluster run`."""
+"""The key of the cluster of `kcluster run` among the idle clusters, whose keys are otherwise their
+arguments."""
 
 MARKED_FIXTURES: Final = frozenset({"kcluster", "kcluster_fresh"})
 """The fixtures whose cluster a mark describes."""
@@ -53,7 +54,8 @@ class Clusters:
     def __init__(
         self, config: pytest.Config, tmp_paths: pytest.TempPathFactory, warning: type[Warning]
     ) -> None:
-        """`warning` is for tests that leave a client connected."""
+        """Read the options of pytest. `warning` is the category for tests that leave a client
+        connected."""
         self._config, self._warning = config, warning
         self._kept: Cluster | None = None
         brokers = config.getini("kcluster_brokers")
@@ -94,7 +96,8 @@ class Clusters:
 
     @contextmanager
     def shared(self, test: pytest.Item) -> Iterator[Cluster]:
-        """A cluster with the arguments of this test, in the state of a new one."""
+        """Yield a shared cluster that has the arguments of this test, reset to the state of a new
+        one."""
         marked = _marked(test)
         if self._existing is not None:
             if marked and not (self._existing.has_registry and _wants_only_registry(marked)):
@@ -129,7 +132,8 @@ class Clusters:
             shared.warn_of_clients(test, self._warning)
 
     def _of_run(self, test: pytest.Item) -> SharedCluster:
-        """The cluster of the command `kcluster run` that has started this test run."""
+        """Return the cluster of the `kcluster run` command that has started these tests, after a
+        reset."""
         shared = self._idle.pop(OF_RUN, None)
         if shared is None or not shared.reset(test):
             shared = SharedCluster(self._attach_to_run(is_reset=True))
@@ -144,7 +148,8 @@ class Clusters:
 
     @contextmanager
     def kept(self) -> Iterator[Cluster]:
-        """The cluster of the whole session. Below `kcluster run`, it is that command's cluster."""
+        """Yield the cluster for the whole session. Under `kcluster run`, it is that command's
+        cluster."""
         with ExitStack() as stack:
             if existing := _existing(self._config):
                 cluster: Cluster = stack.enter_context(existing)
@@ -158,7 +163,7 @@ class Clusters:
 
     @contextmanager
     def repaired(self, test: pytest.Function) -> Iterator[None]:
-        """Prepare the cluster of `kept` for this test, and report it if the test fails."""
+        """Repair the session's cluster for this test, and report its state if the test fails."""
         cluster = self._kept
         assert cluster is not None
         if _marked(test) and MARKED_FIXTURES.isdisjoint(test.fixturenames):
@@ -177,13 +182,13 @@ class Clusters:
 
     @contextmanager
     def fresh(self, test: pytest.Item) -> Iterator[Cluster]:
-        """A new cluster with the arguments of this test."""
+        """Yield a new cluster with the arguments of this test."""
         with self.factory() as start:
             yield start(**_combined(*_marked(test)))
 
     @contextmanager
     def factory(self) -> Iterator[Callable[..., Cluster]]:
-        """A function that starts clusters. They end with the `with` block."""
+        """Yield a function that starts clusters. They are closed at the end of the `with` block."""
         with ExitStack() as started:
 
             def start(*given: Any, **named: Any) -> Cluster:
@@ -208,7 +213,7 @@ class Clusters:
             _refuse("the cluster for this test was not started", error)
 
     def _end_idle(self, kept: int = 0) -> None:
-        """End the idle clusters, except for the `kept` ones that were used last."""
+        """Close the idle clusters, except for the `kept` ones that were used last."""
         while len(self._idle) > kept:
             self._idle.pop(next(iter(self._idle))).cluster.close()
 
@@ -255,7 +260,8 @@ def _check_configs(cluster: Cluster, wanted: Mapping[str, str]) -> None:
 
 
 def _existing(config: pytest.Config) -> ExistingKafka | None:
-    """The Kafka that the options of pytest name, to which this connects."""
+    """Connect to the existing Kafka that the options of pytest name. Return None if they name
+    none."""
     bootstrap, file = map(config.getoption, ("kcluster_bootstrap", "kcluster_client_config"))
     if not (bootstrap or file):
         return None
@@ -282,7 +288,7 @@ def _shorten_tracebacks() -> None:
 
 
 def _setting(line: str) -> tuple[str, str]:
-    """(name, value) of a line of the ini option `kcluster_config`."""
+    """Return the name and the value in a line of the ini option `kcluster_config`."""
     name, equals, value = line.partition("=")
     if not equals:
         raise pytest.UsageError(f"kcluster_config: {line!r} is not NAME=VALUE")
@@ -290,7 +296,7 @@ def _setting(line: str) -> tuple[str, str]:
 
 
 def _marked(test: pytest.Item) -> list[Arguments]:
-    """The arguments of the marks of a test, the closest mark last."""
+    """Return the arguments of each `kcluster` mark of a test, the closest mark last."""
     return [_by_name(mark.args, mark.kwargs) for mark in test.iter_markers("kcluster")][::-1]
 
 
@@ -303,7 +309,8 @@ def _by_name(given: Sequence[Any], named: Mapping[str, Any]) -> Arguments:
 
 
 def _combined(*all_: Arguments) -> Arguments:
-    """Later arguments replace earlier ones, and later broker configs replace the same configs."""
+    """Merge arguments of `Cluster`. Later ones replace earlier ones, and broker configs are merged
+    by name."""
     config = {name: value for each in all_ for name, value in (each.get("config") or {}).items()}
     combined = {name: value for each in all_ for name, value in each.items()} | {"config": config}
     if combined.get("schema_registry") is False:
@@ -312,7 +319,7 @@ def _combined(*all_: Arguments) -> Arguments:
 
 
 def _refuse(what: str, error: UsageError) -> NoReturn:
-    """End the test with the message of this error, without a traceback."""
+    """Fail the test with the message of this error, without a traceback."""
     hint = f"try: {typed(error.hint)}" if error.hint else ""
     text = "\n".join(filter(None, (f"{what}: {error}", error.why, hint)))
     raise pytest.fail.Exception(text, pytrace=False) from None

@@ -40,14 +40,14 @@ USERS: Final = "the test needs users of its own"
 
 
 def skip(why: str) -> NoReturn:
-    """Skip the test that runs now."""
+    """Skip the current test, because it is not possible with an existing Kafka."""
     pytest.skip(f"not possible with an existing Kafka: {why}")
 
 
 @contextmanager
 def turn(tmp_paths: pytest.TempPathFactory) -> Iterator[None]:
-    """One test that uses a cluster which other workers of pytest-xdist use as well. They take
-    turns, because their topics may have the same names."""
+    """Hold a lock while a test uses a cluster that other workers of pytest-xdist use as well. Such
+    tests run one at a time, because their topics may have the same names."""
     with (tmp_paths.getbasetemp().parent / "kcluster.lock").open("w") as lock:
         if "PYTEST_XDIST_WORKER" in os.environ:
             fcntl.flock(lock, fcntl.LOCK_EX)
@@ -55,7 +55,7 @@ def turn(tmp_paths: pytest.TempPathFactory) -> Iterator[None]:
 
 
 class ExistingKafka(Cluster):
-    """A Kafka that runs already."""
+    """Stands in for `Cluster` when the tests use a Kafka that they have not started."""
 
     _is_owner = False
 
@@ -63,10 +63,10 @@ class ExistingKafka(Cluster):
         self, bootstrap: str | None, client_config: Path | None = None, registry_url: str = ""
     ) -> None:
         """`client_config` is a properties file with the credentials, and with the addresses if
-        `bootstrap` is None. Raises UsageError when it cannot be followed."""
+        `bootstrap` is None. Raises UsageError when the file is not valid."""
         security: ClientSecurity | None = None
         self._options = ""
-        """How a command connects, after its option -b."""
+        """The options after -b that a command in a hint needs to connect."""
         if client_config is not None:
             address, security = properties.read(client_config)
             bootstrap = bootstrap or address
@@ -110,7 +110,7 @@ class ExistingKafka(Cluster):
         return {"where": self.bootstrap, **default}
 
     def add_user(self, *_: Any, **__: Any) -> NoReturn:
-        """What other programs may do there is not changed."""
+        """Skip the test, because the users and ACLs of an existing Kafka are never changed."""
         skip(USERS)
 
     allow = deny = add_user
@@ -125,7 +125,8 @@ class ExistingKafka(Cluster):
 
     @cached_property
     def _files(self) -> TemporaryDirectory[str]:
-        """Has the certificates for clients of other libraries, until `close`."""
+        """A temporary directory with the certificates for clients of other libraries. `close`
+        deletes it."""
         return TemporaryDirectory(prefix="kcluster-certificates-")
 
     def __getattr__(self, name: str) -> Any:
@@ -135,7 +136,8 @@ class ExistingKafka(Cluster):
 
     @contextmanager
     def used(self) -> Iterator[None]:
-        """One test."""
+        """Remember which topics exist before a test, and delete the test's own topics after the
+        block."""
         self._foreign = set(self.image().topics)
         try:
             yield
@@ -163,7 +165,8 @@ class ExistingKafka(Cluster):
         return topic_exists(name, partitions, {})
 
     def image(self) -> ClusterImage:
-        """The topics. They have no ids here."""
+        """Return an image that has only the topics and partitions. Topic names serve as their
+        ids."""
         image = ClusterImage()
         for topic in self.own_admin.topics(internal=True):
             id = topic.name.encode()

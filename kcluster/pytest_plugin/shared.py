@@ -1,4 +1,5 @@
-"""SharedCluster: a cluster that one test after the other uses."""
+"""Resets a cluster that several tests use one after another, and warns of clients left
+connected."""
 
 from __future__ import annotations
 

@@ -80,7 +80,8 @@ class Gate:
         self._admin_lock = threading.Lock()
 
     def check(self, authorization: str | None, is_write: bool, connection: socket.socket) -> None:
-        """Raises RegistryError unless the caller at the other end of `connection` may do this."""
+        """Authenticate and authorize the caller at the other end of `connection`. Raises
+        RegistryError if it may not send this request."""
         scheme, _, value = (authorization or "").strip().partition(" ")
         scheme, value = scheme.lower(), value.strip()
         if scheme == "bearer" and hmac.compare_digest(value.encode(), self._owner):
@@ -98,7 +99,7 @@ class Gate:
     # --- who calls ------------------------------------------------------------------------
 
     def _certified(self, connection: socket.socket) -> str:
-        """The user in a cluster without SASL."""
+        """Return the user that the client certificate names, in a cluster without SASL."""
         shown = connection.getpeercert(True) if isinstance(connection, ssl.SSLSocket) else None
         if shown is None:
             if self._client_auth == "required":

@@ -31,7 +31,8 @@ _IDENTITY: Final = methodcaller("identity")
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """The schema of a request."""
+    """The parsed schema of a request, with the forms of its text by which stored versions are
+    matched."""
 
     given: Version
     schema: Schema
@@ -43,7 +44,8 @@ class Candidate:
     identity: str
 
     def ensure_flawless(self) -> None:
-        """A schema with a flaw can only be imported, and be found where it is stored already."""
+        """Raise InvalidSchema if the schema breaks a rule for new schemas. Such a schema can only
+        be imported, or found where it is stored already."""
         if self.schema.flaw:
             raise InvalidSchema(self.schema.flaw)
 
@@ -87,7 +89,8 @@ def is_same(subjects: Subjects, new: Candidate, stored: Version) -> bool:
 
 
 def _is_equivalent(subjects: Subjects, new: Candidate, stored: Version) -> bool:
-    """A schema without references may have their types written out (`ParsedSchema.canLookup`)."""
+    """Return whether a stored version defines the same types as the new schema. A schema without
+    references may have the referenced types written out (`ParsedSchema.canLookup`)."""
     if new.given.references and not _has_same_references(new, stored):
         return False
     return subjects.parsed.has_text(stored, _IDENTITY, new.identity)
@@ -119,8 +122,9 @@ def find_verbatim(given: Version, versions: Sequence[Version]) -> Version | None
 
 
 def incompatibilities(subjects: Subjects, new: Candidate, earlier: Sequence[Version]) -> list[str]:
-    """Why the level of its subject does not let a schema follow these versions. Of several versions
-    that it does not fit, the reasons name the newest. Raises InvalidSchema for a flaw."""
+    """Return the reasons why the subject's compatibility level does not let a schema follow these
+    versions. If it conflicts with several, the reasons name the newest. Raises InvalidSchema for a
+    flaw."""
     new.ensure_flawless()
     level = subjects.config(new.given.subject).compatibility_level or ""
     if level == "NONE":
@@ -142,7 +146,8 @@ def incompatibilities(subjects: Subjects, new: Candidate, earlier: Sequence[Vers
 
 
 def register(subjects: Subjects, given: Version, *, normalize: bool) -> tuple[list[Entry], Version]:
-    """No record is needed if the subject has this schema already."""
+    """Return the records that register a schema under its subject, and the resulting version. There
+    are no records if the subject has this schema already."""
     subject = given.subject
     versions = subjects.versions(subject, deleted=True)
     live = [each for each in versions if not each.deleted]
@@ -184,7 +189,8 @@ def register(subjects: Subjects, given: Version, *, normalize: bool) -> tuple[li
 
 
 def _in_any_subject(subjects: Subjects, new: Candidate) -> Version | None:
-    """Looks for the usual forms of the text. Other forms would need all schemas to be parsed."""
+    """Find the same schema under any subject. Only the usual forms of its text are looked up,
+    because other forms would need all schemas to be parsed."""
     for text in dict.fromkeys([new.text, new.sorted_text, new.given.schema]):
         for each in subjects.with_guid(replace(new.given, schema=text).global_id()):
             if not (each.metadata or each.rule_set) and is_same(subjects, new, each):
@@ -275,7 +281,8 @@ def delete_subject(
 
 
 def _ensure_deletable(subjects: Subjects, versions: list[Version], *, permanent: bool) -> None:
-    """A soft-deleted schema is still read by its id, so it needs its references to be stored."""
+    """Raise RegistryError if the subject is read-only, or another schema refers to one of these
+    versions. A soft-deleted schema is still read by its id, so its references must stay stored."""
     _ensure_writable(subjects, versions[0].subject)
     places = {each.place for each in versions}
     for version in versions:
@@ -290,7 +297,8 @@ def _ensure_deletable(subjects: Subjects, versions: list[Version], *, permanent:
 
 
 def _removed(subjects: Subjects, versions: list[Version]) -> list[Entry]:
-    """The level and the mode of a subject are removed with its last stored version."""
+    """Return the tombstones that delete these versions permanently. The compatibility level and the
+    mode of a subject are removed with its last stored version."""
     entries, subject = _saved_id(subjects), versions[0].subject
     for each in versions:
         entries += subjects.tombstones("SCHEMA", subject, each.version)
@@ -308,7 +316,8 @@ def _without_settings(subjects: Subjects, subject: str) -> list[Entry]:
 
 
 def set_config(subjects: Subjects, wanted: Config) -> list[Entry]:
-    """A setting that is None stays as it is."""
+    """Return the record that sets the compatibility level or `normalize`. A setting that is None
+    stays as it is."""
     subject, level = wanted.subject, wanted.compatibility_level
     if level not in LEVELS and (level is not None or wanted.normalize is None):
         message = f"Invalid compatibility level. Valid values are {', '.join(LEVELS)}."

@@ -73,7 +73,8 @@ class Reference(msgspec.Struct, frozen=True):
 
 
 class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A schema as a registry takes and gives it. Fields that are not known have their defaults."""
+    """A schema as it appears in the requests and responses of a registry. Fields that are not known
+    have their defaults."""
 
     schema: str
     type: SchemaType = msgspec.field(name="schemaType", default=SchemaType.AVRO)
@@ -148,7 +149,8 @@ def subject_path(subject: str | None, route: str = "subjects") -> str:
 
 
 class RegistryClient:
-    """All methods raise `Refused` and `Unreachable`. Several threads may call them."""
+    """A client for the REST interface of a schema registry. All methods can raise `RegistryRefused`
+    and `RegistryUnreachable`. Several threads may call them."""
 
     def __init__(
         self, url: str, security: ClientSecurity | None = None, *, timeout_s: float = TIMEOUT_S
@@ -213,7 +215,7 @@ class RegistryClient:
         return [found.get(subject) or self.version(subject) for subject in subjects]
 
     def by_id(self, id: int | str) -> Entry:
-        """The schema with this id, or with this GUID if it is a text."""
+        """Fetch the schema with this id, or with this GUID if `id` is a string."""
         return self.ask(Entry, "GET", f"/schemas/{'ids' if isinstance(id, int) else 'guids'}/{id}")
 
     def level(self, subject: str | None = None) -> str:
@@ -228,7 +230,8 @@ class RegistryClient:
         )
 
     def set_level(self, subject: str | None, level: str | None) -> None:
-        """The subject None is the whole registry. The level None removes the settings."""
+        """Set the compatibility level of a subject, or of the whole registry if `subject` is None.
+        The level None removes the settings."""
         if level is not None:
             self.request("PUT", subject_path(subject, "config"), {"compatibility": level})
         elif subject is None or self.has_own_level(subject):
@@ -247,7 +250,8 @@ class RegistryClient:
         return self.find(Entry, "POST", subject_path(subject), entry)
 
     def register(self, subject: str, entry: Entry) -> Entry:
-        """The version of the subject that is the same as `entry`, which is added if necessary."""
+        """Register a schema under the subject unless it is there already, and return its
+        version."""
         path = f"{subject_path(subject)}/versions"
         try:
             self.request("POST", path, entry)
@@ -265,8 +269,8 @@ class RegistryClient:
         return self.ask(Entry, "POST", subject_path(subject), entry)
 
     def parsed(self, entry: Entry) -> tuple[Schema, int]:
-        """The schema with its references, and the length of all their texts. Raises
-        InvalidSchema."""
+        """Fetch the references of a schema and parse it. Return the schema and the total length of
+        all texts. Raises InvalidSchema."""
         schemas: dict[tuple[str, int], Schema] = {}
         size = count = 0
 
@@ -294,14 +298,15 @@ class RegistryClient:
         return self.ask(object, method, path, body)
 
     def find(self, kind: type[T], method: str, path: str, body: object = None) -> T | None:
-        """As `ask`, but None when the registry does not have what the request names."""
+        """Send a request as `request_as` does, but return None if the registry responds with
+        404."""
         try:
             return self.ask(kind, method, path, body)
         except Missing:
             return None
 
     def ask(self, kind: type[T], method: str, path: str, body: object = None) -> T:
-        """As `request`, for a response that has to be of this type."""
+        """Send `body` as JSON, and decode the response as the type `kind`."""
         content = None if body is None else msgspec.json.encode(body)
         response = self._with_retries(method, path, content)
         try:

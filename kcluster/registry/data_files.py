@@ -21,8 +21,9 @@ _KEYWORDS: Final = frozenset(f"{_CERTAIN} {_LIKELY} {_POSSIBLE}".split())
 
 
 def is_data(text: str, *, expects_schema: bool) -> bool:
-    """`text` may be the start of a large file. `expects_schema` decides about an object that can
-    be either, such as `{}` or `{"title": "Dune"}`."""
+    """Return whether JSON text is example data rather than a JSON Schema. `text` may be the start
+    of a large file. `expects_schema` decides about an object that can be either, such as `{}` or
+    `{"title": "Dune"}`."""
     text = text.lstrip()
     try:
         value, _ = json.JSONDecoder(strict=False).raw_decode(text)  # JSON Lines has more values.
@@ -53,7 +54,8 @@ def is_data(text: str, *, expects_schema: bool) -> bool:
 
 
 def _has_subschemas(value: dict[str, object]) -> bool:
-    """Data can have `properties` too, as GeoJSON does, but these have no keywords inside."""
+    """Return whether an object has schemas under `properties` or `definitions`. Data can have
+    `properties` too, as GeoJSON does, but these have no keywords inside."""
     if value.get("type") == "object" and "properties" in value:
         return True
     groups = (value.get("properties"), value.get("definitions"))

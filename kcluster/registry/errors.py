@@ -8,7 +8,8 @@ from kcluster.errors import KclusterError
 
 
 class Code(enum.IntEnum):
-    """The first three digits of a code are the HTTP status."""
+    """The error codes of the registry's REST interface. The first three digits of a code are the
+    HTTP status."""
 
     NOT_AUTHENTICATED = 40101
     NOT_PERMITTED = 40301

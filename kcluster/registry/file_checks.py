@@ -33,7 +33,8 @@ class CheckedFiles(SchemaFiles):
 
 
 class _WithoutRegistry(SchemaFiles):
-    """Files that are not given are only compared as a part of those that refer to them."""
+    """Schema files whose references are resolved without a registry. A file that the user did not
+    name is only compared as a part of those that refer to it."""
 
     def parsed(self, subject: str) -> Schema:
         with _about(self.given[subject].path):
@@ -58,7 +59,7 @@ def compare(
     new = _WithoutRegistry(None, paths, subject, kind)
     if len(paths) == 1 and not (paths[0].is_dir() or against.is_dir()):
         ((subject, file),) = new.given.items()
-        # The name of a pipe, as of <(git show ...), has no ending.
+        # The name of a pipe, as of <(git show ...), has no extension.
         kind = kind or ENDINGS.get(against.suffix.lower(), file.type)
         old = _WithoutRegistry(None, [against], subject, kind)
     else:

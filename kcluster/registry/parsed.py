@@ -47,8 +47,9 @@ Unlocked = Callable[[], AbstractContextManager[object]]
 
 
 class ParsedSchemas:
-    """Each method raises InvalidSchema, or UsageError as `parse` does. A version need not be
-    stored, and its schema may have a flaw."""
+    """A cache that parses and compares the schemas of versions on demand. Each method raises
+    InvalidSchema, or UsageError as `parse` does. A version need not be stored, and its schema may
+    have a flaw."""
 
     def __init__(self, version_at: Callable[[Place], Version | None], unlocked: Unlocked) -> None:
         self._version_at, self._unlocked = version_at, unlocked
@@ -83,7 +84,8 @@ class ParsedSchemas:
             return False
 
     def resembling(self, new: Version, versions: Sequence[Version]) -> list[Version]:
-        """Those of the versions that can have the schema of `new`. This needs no protoc."""
+        """Return those of the versions that can have the same schema as `new`. This needs no
+        protoc."""
         found = [each for each in versions if each.type == new.type]
         if new.type != SchemaType.PROTOBUF:
             return found
@@ -182,7 +184,8 @@ class ParsedSchemas:
 
 
 def _keys(versions: list[Version]) -> dict[Place, bytes]:
-    """The keys of versions, each of which comes after those that it refers to."""
+    """Return the cache key of each version. In `versions`, each must come after those that it
+    refers to."""
     keys: dict[Place, bytes] = {}
     for each in versions:
         keys[each.place] = _key(each, keys)
@@ -190,7 +193,8 @@ def _keys(versions: list[Version]) -> dict[Place, bytes]:
 
 
 def _key(version: Version, keys: dict[Place, bytes]) -> bytes:
-    """A hash of all that the schema of a version is made of. `keys` has its references."""
+    """Return a hash of the type, the text and the references of a version. `keys` has the keys of
+    its references."""
     references = [(each.name, keys[_place(each)]) for each in version.references or ()]
     return _digest(f"{version.type!r} {references} {version.schema}")
 

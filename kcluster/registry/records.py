@@ -28,7 +28,7 @@ during compaction."""
 
 
 class Entry(NamedTuple):
-    """The key and the value of a record."""
+    """The encoded key and value of a record in `_schemas`."""
 
     key: bytes
     value: bytes | None
@@ -97,7 +97,8 @@ class Mode(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
 
 
 class DeletedSubject(msgspec.Struct, frozen=True):
-    """All versions up to this one are soft-deleted."""
+    """The value of a DELETE_SUBJECT record: all versions of the subject up to this one are
+    soft-deleted."""
 
     subject: str
     version: int

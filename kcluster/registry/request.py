@@ -84,8 +84,8 @@ class Request:
         return self.query.get(name, "").lower() == "true"
 
     def not_followed(self) -> list[str]:
-        """The parameters of Confluent's registry that this request sets in vain. The result comes
-        from a fixed set of texts."""
+        """Return the parameters that this request sets and that have an effect only in Confluent's
+        registry. The result comes from a fixed set of strings."""
         names = [name for name in _NOT_FOLLOWED if self.query.get(name, "false").lower() != "false"]
         if self.flag("force") and self.segments[0] == "subjects":
             names.append("force")
@@ -94,7 +94,8 @@ class Request:
         return names
 
     def page(self, items: list[T]) -> list[T]:
-        """The part of a list that `offset` and `limit` select. A limit below 1 is none."""
+        """Return the part of a list that the parameters `offset` and `limit` select. A limit below
+        1 means no limit."""
         try:
             offset, limit = int(self.query.get("offset", 0)), int(self.query.get("limit", -1))
         except ValueError:
@@ -105,7 +106,8 @@ class Request:
 
     @property
     def prefix(self) -> str:
-        """`:*:` asks for the subjects of all contexts."""
+        """The parameter `subjectPrefix` without its context. `:*:` asks for the subjects of all
+        contexts."""
         return _without_context(self.query.get("subjectPrefix", "").removeprefix(":*:"))
 
     @property
@@ -114,7 +116,7 @@ class Request:
 
     @property
     def scope(self) -> str | None:
-        """The subject of a level or a mode; None for the whole registry."""
+        """The subject to which a config or mode request applies; None for the whole registry."""
         return self._new_subject() if "subject" in self.named and self.subject else None
 
     @property
@@ -196,7 +198,8 @@ class Request:
 
 
 def _without_context(subject: str) -> str:
-    """`:.:` names the default context, and `:.dev:` another one."""
+    """Remove the prefix `:.:` of the default context from a subject. Raises RegistryError for
+    another context, such as `:.dev:`."""
     subject = subject.removeprefix(":.:")
     if subject.startswith(":."):
         raise unsupported(CONTEXTS)

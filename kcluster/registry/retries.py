@@ -66,5 +66,5 @@ def ended_by(is_ended: Callable[[], bool]) -> Iterator[None]:
 
 
 def wait(seconds: float) -> bool:
-    """Pause before a retry. Returns False, and early, if `ended_by` ends the retries."""
+    """Sleep before a retry. Return False, and early, if `stop_retries_when` ends the retries."""
     return not clock.wait_until(_is_ended.get(), seconds, min(seconds, _STEP_S))

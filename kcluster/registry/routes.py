@@ -21,7 +21,8 @@ from kcluster.registry.subjects import LATEST, Subjects
 
 
 class Needs(enum.Enum):
-    """What a route needs from the topic."""
+    """The access to the topic `_schemas` that a route needs: none, data that is already known,
+    current data, or a write."""
 
     NOTHING = enum.auto()
     KNOWN = enum.auto()
@@ -32,14 +33,16 @@ class Needs(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """The response to a request, which is sent after the records have been written."""
+    """The records that a request writes, and the response that is sent after they have been
+    written."""
 
     entries: Sequence[Entry]
     response: object
 
 
 Handler = Callable[[Subjects, Request], object]
-"""Returns the response: bytes, or a value for JSON. That of a write returns a Decision."""
+"""A handler returns the response as bytes or as a value for JSON. The handler of a write returns a
+RouteResult."""
 
 
 @dataclass(frozen=True, slots=True)

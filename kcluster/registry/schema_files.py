@@ -1,7 +1,7 @@
 """Registers and checks schemas that are in files, together with the files to which they refer.
 
-The ending of a file is the type of its schema, and the rest of its name is the subject. A reference
-is looked for among the files first, and then among the subjects of the registry.
+The extension of a file is the type of its schema, and the rest of its name is the subject. A
+reference is looked for among the files first, and then among the subjects of the registry.
 
 A Protobuf file also gets its import path as a subject, because Confluent's serializers look an
 import up under that name (`DefaultReferenceSubjectNameStrategy`), and then the importing schema
@@ -99,7 +99,8 @@ class _Verdict(msgspec.Struct):
 
 
 class SchemaFiles:
-    """All methods raise UsageError, which names the file."""
+    """A set of schema files with their references, which can be parsed, checked against a registry,
+    and registered. All methods raise UsageError, which names the file."""
 
     def __init__(
         self,
@@ -159,7 +160,8 @@ class SchemaFiles:
         return self._registry
 
     def _add_import_paths(self) -> None:
-        """A file that nothing here imports gets its path in the directory, for other schemas."""
+        """Give each Protobuf file its import paths as further subjects. A file that nothing here
+        imports gets its path in the directory, for other schemas."""
         protos = [each for each in self._files.values() if each.type is SchemaType.PROTOBUF]
         targets: dict[str, set[_File]] = {}
         for name, target in (pair for file in protos for pair in file.references.items()):
@@ -179,9 +181,13 @@ class SchemaFiles:
                 file.imported[name] = replace(file, subject=name, imported={})
 
     def _with_each_subject(self, file: _File) -> list[_File]:
-        """The subject of a file that is only imported has no directory, as in `common` for
-        `shop/common.proto`. It is left out if it belongs to another package, or if the registry
-        has the import path without it."""
+        """Return the file once for each subject under which it is registered: its own, and its
+        import paths.
+
+        The own subject of a file that is only imported has no directory, as in `common` for
+        `shop/common.proto`. It is left out if it belongs to another package, or if the registry has
+        the import path without it.
+        """
         imported = [*file.imported.values()]
         if not imported or file.subject in self.given:
             return [file, *imported]
@@ -203,7 +209,7 @@ class SchemaFiles:
         return found
 
     def register(self) -> Iterator[Registered]:
-        """A file has one result for each of its subjects."""
+        """Register all files, and yield one result for each subject of each file."""
         for first in self._files.values():
             for file in self._with_each_subject(first):
                 with _about(file.path, file.subject):
@@ -226,8 +232,11 @@ class SchemaFiles:
             yield from (each for each in more if each.incompatibilities)
 
     def _look_up(self, file: _File) -> Entry | None:
-        """Earlier releases referred to the subjects without an ending. Such a version is enough
-        unless serializers use its subject: that of a topic, or the name of a message type."""
+        """Return the version in the registry that equals the file, or None.
+
+        Earlier releases referred to imports by subjects without an extension. Such a version is
+        enough unless serializers use its subject: that of a topic, or the name of a message type.
+        """
         name = re.escape(re.split("[.-]", file.subject)[-1])
         is_used = _is_of_topic(file.subject) or re.search(rf"\bmessage\s+{name}\b", file.text)
         entries = [_entry(file)]
@@ -361,11 +370,11 @@ class SchemaFiles:
 
 @dataclass
 class _Place:
-    """A directory in which files look for each other."""
+    """A directory in which the references between schema files are resolved."""
 
     root: Path
     kind: SchemaType | None
-    """The type of all files; None if their endings say it."""
+    """The type of all files; None if their extensions determine it."""
     is_recursive: bool = False
     notes: list[str] = field(default_factory=list)
     """Each note names a path that `files` has left out, although it may have schemas."""
@@ -400,8 +409,8 @@ class _Place:
         return listed | found
 
     def subject_of(self, path: Path) -> str:
-        """Files in different directories often have the same name, so the subject begins with the
-        directory, unless it is that of a topic."""
+        """Return the subject of a file. Files in different directories often have the same name, so
+        the subject begins with the directory, unless it is that of a topic."""
         below = Path(os.path.relpath(path.parent, self.root))
         is_plain = _is_of_topic(path.stem) or ".." in below.parts
         return path.stem if is_plain else str(below / path.stem)
@@ -458,7 +467,8 @@ def _own_names(kind: SchemaType, text: str) -> list[str]:
 
 
 def _has_data(path: Path, expects_schema: bool) -> bool:
-    """Data can be larger than a schema, so only its start is read."""
+    """Return whether a `.json` file has example data and not a schema. Data can be larger than a
+    schema, so only its start is read."""
     if path.suffix.lower() != ".json" or not _is_schema_file(path):  # A pipe is read only once.
         return False
     start = _start(path)
@@ -492,7 +502,8 @@ def _unreadable(error: OSError) -> NoReturn:
 
 @contextlib.contextmanager
 def _about(path: Path, subject: str = "") -> Iterator[None]:
-    """Name the file in the errors of the block."""
+    """Convert the schema errors and registry refusals of the block to a UsageError that names the
+    file."""
     try:
         yield
     except InvalidSchema as error:

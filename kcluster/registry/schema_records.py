@@ -24,8 +24,8 @@ if TYPE_CHECKING:
 
 
 class Decoder:
-    """Makes the lines of `consume`. It calls `note` once, about the first key or value that
-    names a schema and cannot be decoded."""
+    """Formats records for `consume`, with keys and values decoded by their schemas. It calls `note`
+    once, about the first key or value that names a schema and cannot be decoded."""
 
     def __init__(
         self, client: RegistryClient, note: Callable[[str], None], *, is_patient: bool = False
@@ -133,7 +133,7 @@ def _entry(client: RegistryClient, name: str, subject: str, note: Callable[[str]
     from kcluster.registry.schema_files import ENDINGS, SchemaFiles  # noqa: PLC0415 - rare
 
     path, version = Path(name), None
-    # The subject of a Protobuf file that others import often has the ending, too.
+    # The subject of a Protobuf file that others import often has the extension, too.
     if path.suffix.lower() in ENDINGS and (os.path.lexists(name) or name not in client.subjects()):
         for file in SchemaFiles(client, [path], subject).register():
             if file.is_new:
@@ -171,7 +171,8 @@ class Encoder:
         return record._replace(key=encoded) if is_key else record._replace(value=encoded)
 
     def _encoded(self, content: bytes, place: str) -> bytes:
-        """`content` is JSON, or a string without its quotes. `place` names it in errors."""
+        """Encode a key or value with the schema. `content` is JSON, or a string without its quotes.
+        `place` names it in errors."""
         try:
             value = json.loads(content, parse_float=Decimal)  # A float could change a number.
             return values.encode(self._schema, self._id, value, self._message)

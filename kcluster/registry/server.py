@@ -94,7 +94,8 @@ def serve(
 
 
 class Server:
-    """What the connections share."""
+    """The store, the TLS settings and the access check that all HTTP connections of the registry
+    share."""
 
     def __init__(
         self, store: Store, tls: Tls | None, check: Check | None, names: Collection[str] = ()
@@ -103,7 +104,7 @@ class Server:
         self.names = {name.strip().lower() for name in names}
         self.large_bodies = threading.Semaphore(LARGE_BODIES_MAX)
         self.logged: set[str] = set()
-        """The parameters without effect that the log has named."""
+        """The ignored parameters about which a warning has been logged."""
 
     def talk(self, connection: socket.socket) -> None:
         """Serve the requests of a connection until it ends, and close it."""
@@ -249,8 +250,9 @@ class _Connection(http.server.BaseHTTPRequestHandler):
         return is_browser and ipaddress.ip_address(self._socket.getsockname()[0]).is_loopback
 
     def _body(self, held: contextlib.ExitStack) -> bytes:
-        """A body above the limit is read to its end too: a client that cannot send all of it
-        reports a broken connection, and not the response."""
+        """Read the body of the request. One above the limit is read to its end before it is
+        refused, because a client that cannot send all of it reports a broken connection, and not
+        the response."""
         body, size = bytearray(), 0
         for part in self._parts():
             if size <= SMALL_BODY_BYTES < size + len(part):

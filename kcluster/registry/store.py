@@ -48,7 +48,7 @@ _log = logging.getLogger("kcluster.registry")
 
 class Store:
     def __init__(self, connect: Callable[[], Target], timeout_ms: int = STORE_MS) -> None:
-        """The first request connects."""
+        """The store connects to the cluster only at the first request."""
         self._connect, self._timeout_ms = connect, timeout_ms
         self._admin: Admin | None = None
         self._topic = SchemasTopic()
@@ -69,7 +69,8 @@ class Store:
         schemas, while it holds it."""
 
     def respond(self, needs: Needs, decide: Decide) -> object:
-        """Raises RegistryError."""
+        """Catch up with the topic as far as `needs` requires, run `decide`, write its records, and
+        return its response. Raises RegistryError."""
         deadline = Deadline(self._timeout_ms)
         if needs is Needs.NOTHING:
             return decide(Subjects()).response

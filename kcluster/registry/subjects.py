@@ -48,9 +48,10 @@ class Subjects:
         self._by_id: dict[int, dict[Place, None]] = {}
         self._by_guid: dict[str, dict[Place, None]] = {}
         self._referrers: dict[Place, dict[Place, None]] = {}
-        """The values of these three are sets that keep their order."""
+        """The values of `_by_id`, `_by_guid` and `_referrers` are dicts that serve as ordered
+        sets."""
         self._spellings: dict[bytes, set[bytes]] = {}
-        """For a key as we spell it, the other spellings that the topic has."""
+        """For each key as kcluster encodes it, the other encodings of it that the topic has."""
 
     # --- records
 
@@ -164,7 +165,8 @@ class Subjects:
         raise RegistryError(Code.NO_SUBJECT, f"Subject '{subject}' not found.")
 
     def version(self, subject: str, number: int, *, deleted: bool = False) -> Version:
-        """Raises RegistryError if the subject or this version does not exist."""
+        """Return a version of a subject, or the newest for LATEST. Raises RegistryError if the
+        subject or this version does not exist."""
         found = self.at((subject, number))
         if found is not None and (deleted or not found.deleted):
             return found

@@ -40,7 +40,7 @@ NOT_NEXT: Final = (ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.DUPLICATE_S
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """How far a reader has come."""
+    """The position of a reader in `_schemas`, with the sequence number for its next append."""
 
     topic_id: TopicId | None = None
     """The id of the topic; None if it does not exist."""
@@ -137,7 +137,8 @@ def create() -> Operation[None]:
 
 
 def ensure_compacted() -> Operation[None]:
-    """A client may have created the topic by naming it. Retention would then delete schemas."""
+    """Set the topic's cleanup policy to compact. A client may have created the topic by naming it,
+    and retention would then delete schemas."""
     configs = {each.name: each.value for each in (yield from ops.configs(TOPIC))}
     if configs.get("cleanup.policy") != "compact":
         yield from ops.alter_configs(TOPIC, {"cleanup.policy": "compact"})

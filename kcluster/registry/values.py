@@ -51,11 +51,12 @@ _JSON: Final = msgspec.json.Encoder(decimal_format="number")
 
 
 class Undecodable(KclusterError):
-    """Bytes name a schema, but cannot be decoded. The message says why."""
+    """A key or value names a schema, but cannot be decoded. The message says why."""
 
 
 class SchemaMismatch(Undecodable):
-    """Bytes do not fit the schema that they name. The message can quote them; `summary` cannot."""
+    """A key or value does not fit the schema that it names. The message can quote the data;
+    `summary` does not."""
 
     def __init__(self, id: int | str, error: InvalidValue) -> None:
         self.summary = printable(f"it does not fit schema {id}")

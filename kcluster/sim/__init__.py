@@ -14,11 +14,12 @@ What happens in it
     clients/                    producers, consumers, members of groups, and an administrator
     changes                     changes of topics, settings, partitions and quotas
     faults, disk_faults, role_faults
-                                injects faults; those of disks; those aimed at leaders and followers
+                                inject general faults, disk faults, and faults aimed at leaders and
+                                followers
     checks/                     what is checked during a run, and at its end
 
 Runs
-    trial, runner, worker, results, starter     one seed, and many seeds in worker processes
+    trial, runner, worker, results, parent_watch     one seed, and many seeds in worker processes
     shrink                      finds the fewest faults that make a seed fail
     mutants/                    historical bugs that can be put back
 """

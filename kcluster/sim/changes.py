@@ -83,7 +83,7 @@ REFUSALS: Final = {
     ErrorCode.INVALID_REPLICA_ASSIGNMENT,
     ErrorCode.NO_REASSIGNMENT_IN_PROGRESS,
 }  # fmt: skip
-"""The results that a requested reassignment may have. None is a request without a reply."""
+"""The results that a requested reassignment may have. None is a request without a response."""
 
 
 Ts = TypeVarTuple("Ts")

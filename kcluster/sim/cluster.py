@@ -7,8 +7,8 @@
       connections   connections of clients to brokers
       watchers      functions that are called after every turn of every process
 
-The simulated supervisor numbers incarnations, announces processes, and sends notices of ended ones.
-Its messages are delayed but never lost, as on a local socket.
+The simulated supervisor numbers incarnations, announces processes, and sends notices of their
+exits. Its messages are delayed but never lost, as on a local socket.
 
 Each part has its own random numbers, from the seed and the part's name. So a change of one part
 does not change the others, and a seed always gives the same trace, whatever PYTHONHASHSEED is.
@@ -47,7 +47,7 @@ CLIENT_DELAY_US = (50, 200)
 
 @dataclass(frozen=True, slots=True)
 class CoreArguments:
-    """What the state machine of a new process gets."""
+    """The arguments with which the state machine of a new simulated process is created."""
 
     id: int
     incarnation: int
@@ -70,7 +70,8 @@ class ClientEnd(Protocol):
     def replied(self, connection: int, frame: bytes) -> None: ...
 
     def sees_leaving(self, connection: int, frame: bytes) -> None:
-        """The broker has sent a reply. Called at the end of the broker's turn."""
+        """Observe a response that the broker has just sent. Called at the end of the broker's
+        turn."""
         ...
 
     def closed(self, connection: int) -> None: ...
@@ -138,7 +139,8 @@ class SimCluster:
         self.silent_share = 0.0
         """The share of the kills and failures of brokers that the supervisor does not report."""
         self.silent: set[int] = set()
-        """The brokers that have ended silently, and have not been ready since."""
+        """The brokers that have died without the supervisor reporting it, and have not been ready
+        since."""
         self._random_silence = self.random("silence")
         self._random_supervisor = self.random("supervisor")
         self._supervisor_last_us: dict[int, int] = {}
@@ -227,21 +229,21 @@ class SimCluster:
         self.network.opened(id)
 
     def kill(self, id: int) -> None:
-        """End a process with SIGKILL. All bytes that it has written survive."""
+        """Kill a process, as SIGKILL does. All bytes that it has written survive."""
         process = self.processes[id]
         if process.is_alive:
             self.note_fault(f"kill {label(id)}")
             self._ended(process, KILLED)
 
     def kill_at(self, id: int, operations: int) -> None:
-        """End a process during a turn: before its n-th disk operation, message or reply from
-        now."""
+        """Kill a process in the middle of a turn: before its n-th disk operation, message or
+        response from now."""
         world = self.processes[id].world
         if world is not None and self.processes[id].is_alive:
             world.kill_at = world.operations + operations
 
     def lose_power(self, id: int) -> None:
-        """End a process and lose bytes that it had not synced, as in a power failure."""
+        """Kill a process and lose bytes that it had not synced, as in a power failure."""
         process = self.processes[id]
         self.note_fault(f"lose power {label(id)}")
         if process.is_alive:

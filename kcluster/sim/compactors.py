@@ -64,7 +64,7 @@ class Compactors:
             self._schedule_operation(compactor)
 
     def reap(self, id: int) -> None:
-        """Remove the compactor of a broker that has ended, because both end together."""
+        """Remove the compactor of a broker that has exited, because both exit together."""
         self.running.pop(id, None)
 
     def kill(self, id: int) -> None:

@@ -18,7 +18,8 @@ EVICTION_MS = 300
 
 SELECTOR = "replica.selector.class"
 RACKS = ("red", "blue")
-"""The racks of the brokers, in turn, in clusters where consumers read from followers."""
+"""The racks of the brokers, assigned round-robin, in clusters where consumers read from
+followers."""
 
 
 def rack_of(broker_id: int) -> str:

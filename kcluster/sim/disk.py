@@ -289,7 +289,7 @@ class SimDisk:
         self.short_next.clear()
 
     def remove(self, path: str) -> None:
-        """Delete a file for good, without an operation of the process."""
+        """Delete a file permanently, without an operation of the process."""
         self.files.pop(path, None)
         self.durable.pop(path, None)
 

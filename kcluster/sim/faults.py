@@ -54,8 +54,8 @@ is the limit for timestamps in the future (`message.timestamp.after.max.ms`)."""
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One fault. Each has its own random numbers, so that the others stay the same when it is
-    skipped."""
+    """One fault of a simulation. Each has its own random numbers, so that the others stay the same
+    when it is skipped."""
 
     number: int
     """The position in the order of time, from 0."""
@@ -68,7 +68,7 @@ def method_name(kind: str) -> str:
 
 
 class Faults:
-    """Draws faults and carries them out, until `heal`.
+    """Chooses faults at random and injects them, until `heal`.
 
     `RoleFaults` causes the kinds of `ON_ROLES`. Each other kind has a method here, such as
     `do_full_disk` for "full disk". It gets the fault's random numbers, a random broker, and the
@@ -156,6 +156,7 @@ class Faults:
             self._start_later(random.randint(1, back_ms), each)
 
     def do_coordinator(self, random: Random, id: int, back_ms: int) -> None:
+        """Kill the controller or cut its power, and restart it later."""
         lose = random.random() < 0.4
         (self.cluster.lose_power if lose else self.cluster.kill)(COORDINATOR)
         self._start_later(back_ms, COORDINATOR)
@@ -211,6 +212,7 @@ class Faults:
         self._cut_for([*pairs, *((target, source) for source, target in pairs)], back_ms)
 
     def do_weather(self, random: Random, id: int, back_ms: int) -> None:
+        """Make the network delay, drop, duplicate or reorder messages."""
         network = self.cluster.network
         network.weather = Weather(
             delay_us=random.choice([(100, 300), (500, 20_000)]),
@@ -278,6 +280,8 @@ class Faults:
             self.cluster.start(id)
 
     def do_power(self, random: Random, id: int, back_ms: int) -> None:
+        """Simulate a power failure of one broker or of the whole machine, and restart the processes
+        later."""
         dark = [id if self.anyone_loses_power else random.choice(self.victims)]
         if self.anyone_loses_power and random.random() < 0.5:
             # With flush.messages=1, the whole machine may have a power failure.

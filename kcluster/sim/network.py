@@ -3,7 +3,7 @@
     send --> faults are drawn for the link (source, target) --> inbox of the process at the address
 
 An address belongs to a process id, not to an incarnation, as with ZeroMQ. So a message for a
-process that has ended reaches its next incarnation, which has to ignore it (`wire.bus.accepts`).
+process that has exited reaches its next incarnation, which has to ignore it (`wire.bus.accepts`).
 Messages are encoded, so that processes never share an object. Without faults, a link keeps their
 order.
 """
@@ -26,7 +26,7 @@ HELD_MESSAGES_MAX = 1000
 
 
 class Frames(msgspec.Struct, frozen=True):
-    """An encoded message."""
+    """A message between two simulated processes, as bytes."""
 
     envelope: bytes
     payload: tuple[bytes, ...]
@@ -52,14 +52,14 @@ class Weather:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Loss:
-    """A fault: some kinds of messages from one process to another are lost or delayed."""
+    """A fault that drops or delays certain message types from one process to another."""
 
     kinds: tuple[str, ...]
     """Names of classes in `wire.bus`."""
     source: int | None
-    """None for any process."""
+    """The id of the sender; None for any process."""
     target: int | None
-    """None for any process."""
+    """The id of the receiver; None for any process."""
     late_us: tuple[int, int] | None = None
     """The range of the delay, in which later messages arrive first. None when they are lost."""
 
@@ -89,7 +89,7 @@ class Network:
     random: Random
     deliver: Deliver
     noise: Random = field(default_factory=lambda: Random(0))
-    """Random numbers for changed bits only."""
+    """The random numbers that are used only to flip bits in messages."""
     weather: Weather = field(default_factory=Weather)
     cuts: set[tuple[int, int]] = field(default_factory=set)
     """Links (source, target) on which all messages are lost. Each direction has its own entry."""
@@ -178,7 +178,7 @@ class Network:
         del held[:-HELD_MESSAGES_MAX]
 
     def opened(self, id: int) -> None:
-        """A process has started: deliver the messages that waited for its id."""
+        """Deliver the messages that have waited for a process which has just started."""
         for source, frames in self._held.pop(id, []):
             self.counts["inherited"] += 1
             self._fly((source, id), frames, is_copy=False)

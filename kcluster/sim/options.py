@@ -67,14 +67,14 @@ GARBLED_SEEDS: Final = 0.1
 COMPACTED_SEEDS: Final = 0.3
 RETENTION_SEEDS: Final = 0.2
 KEEPS_TOMBSTONES_MS: Final = 24 * 3_600_000
-"""Longer than all jumps of the clocks together. A replica that is away while a tombstone expires
+"""Longer than all jumps of the clocks together. A replica that is down while a tombstone expires
 keeps the deleted key, which the checks of seeds with `keeps_tombstones` do not allow."""
 SHORT_PAUSES_MS: Final = (10, 300)
 
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """The properties of a simulation, as drawn from its seed."""
+    """The cluster, load and faults of a simulation, as chosen at random from its seed."""
 
     brokers: int
     partitions: int
@@ -109,7 +109,7 @@ class Options:
     is_compacted: bool
     keeps_tombstones: bool
     retention_ms: int
-    """-1 for no limit, as in `retention_bytes`."""
+    """The topics' retention time; -1 for no limit, as in `retention_bytes`."""
     retention_bytes: int
     changes: tuple[str, ...]
     snapshot_records: int
@@ -158,7 +158,7 @@ def _weather_line(weather: Weather) -> str:
 
 
 def draw(seed: int) -> Options:
-    """Draw the options of a seed."""
+    """Choose all options of a simulation at random from its seed."""
     choice = SimCluster.stream(seed, "options")
     settings = dict(SETTINGS)
     flushes = choice.random() < 0.3
@@ -260,7 +260,7 @@ def _compaction(random: Random, keeps_tombstones: bool) -> dict[str, str]:
 
 
 def _changes(random: Random) -> tuple[str, ...]:
-    """The administrative changes. A third of all seeds has none."""
+    """Choose the administrative changes of a simulation. A third of all seeds has none."""
     rate = random.choice([0.0, 0.25, 0.6])
     return tuple(change for change in CHANGES if random.random() < rate)
 
@@ -299,7 +299,8 @@ def _with_roles(random: Random, faults: dict[str, int]) -> dict[str, int]:
 
 
 def _weather(random: Random, garble: float) -> Weather:
-    """How the network behaves between faults: without any in most seeds."""
+    """Choose how the network behaves between faults. In most seeds it loses and reorders
+    nothing."""
     if random.random() < 0.7:
         return Weather(garble=garble)
     return Weather(

@@ -46,7 +46,7 @@ class FromClient(msgspec.Struct, frozen=True, gc=False):
 Arrival = Event | Frames | FromClient
 
 Asked = tuple[int, int]
-"""A request: (connection, correlation id)."""
+"""Identifies a request: (connection, correlation id)."""
 
 
 def asked(connection: int, request: bytes) -> Asked:
@@ -74,7 +74,7 @@ class _First:
 
 @dataclass(slots=True)
 class Process:
-    """A server process: the coordinator or a broker."""
+    """A simulated server process: the controller or a broker."""
 
     id: int
     scheduler: Scheduler
@@ -82,8 +82,8 @@ class Process:
     watch: Callable[[Process, list[Event]], None]
     """Called after every turn, with the events of the turn."""
     ended: Callable[[Process, str, str], None]
-    """Called when the process ends by itself, or is killed in a turn. It gets the new state, and
-    the error that has ended the process or an empty text."""
+    """Called when the process exits by itself, or is killed in a turn. It gets the new state, and
+    the error that has caused the exit or an empty string."""
     session_timeout_ms: int
     state: str = STOPPED
     incarnation: int = 0
@@ -175,8 +175,8 @@ class Process:
         return arrival
 
     def run(self, events: list[Event]) -> None:
-        """Run one turn. A `DiskError` ends the process, as in reality. Any other exception is a bug
-        and is raised."""
+        """Run one turn. A `DiskError` terminates the process, as in reality. Any other exception is
+        a bug and is raised."""
         assert self.core is not None and self.world is not None
         self.turns += 1
         self.world.changed.clear()

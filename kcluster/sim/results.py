@@ -28,7 +28,7 @@ SCHEMA = 1
 
 
 class Header(msgspec.Struct, frozen=True):
-    """The first line of the file."""
+    """The first line of the results file: the options of the run and a hash of the code."""
 
     code: str
     fault_ms: int

@@ -84,7 +84,7 @@ def _until(condition: Callable[[], bool], within_ms: int) -> Wait:
 
 
 class RoleFaults(msgspec.Struct, eq=False):
-    """Carries out the faults of this file."""
+    """Injects the fault sequences that are aimed at the leader and followers of a partition."""
 
     cluster: SimCluster
     _later: Callable[[int, Callable[[], None]], None]
@@ -191,7 +191,6 @@ class RoleFaults(msgspec.Struct, eq=False):
         return loss
 
     def _mend(self, losses: list[Loss]) -> None:
-        """End some losses of messages."""
         network = self.cluster.network
         for loss in losses:
             if loss in network.losses:

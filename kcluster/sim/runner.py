@@ -1,7 +1,7 @@
 """Runs many trials in worker processes. A simulation that hangs or crashes its process counts as a
 failure of its own seed, and does not affect the others.
 
-    with Workers(jobs=2, limit_s=300) as workers:
+    with WorkerPool(jobs=2, limit_s=300) as workers:
         for trial, outcome in workers.run(trials): ...      # as they end
 
 A worker that needs more than `limit_s` seconds for a trial prints its traceback and is killed. The
@@ -28,7 +28,8 @@ from kcluster.sim.trial import DIED, HUNG, MESSAGE_MAX, Failure, Trial, TrialOut
 from kcluster.sim.worker import READY
 
 SELF_LIMIT = 2
-"""A worker ends itself after `limit_s` times this much CPU time, in case its starter does not."""
+"""A worker terminates itself after `limit_s` times this much CPU time, in case its starter does
+not."""
 START_S = 120.0
 TRACEBACK_S = 2.0
 READ_BYTES = 1 << 16
@@ -39,7 +40,7 @@ class WorkerFailed(KclusterError):
 
 
 class Workers:
-    """A pool of worker processes."""
+    """A pool of worker processes that run simulations."""
 
     def __init__(self, jobs: int, limit_s: float, *, command: Sequence[str] = ()) -> None:
         """`command` starts a worker, in place of the default one."""
@@ -153,7 +154,7 @@ class _Worker:
         return msgspec.json.decode(line, type=TrialOutcome)
 
     def outcome_of_exit(self) -> TrialOutcome | None:
-        """The outcome of the trial of a worker that has ended by itself; None without a trial."""
+        """The outcome of the trial of a worker that has exited by itself; None without a trial."""
         trial = self.trial
         code = self._process.wait()
         how = f"was ended by {signal.Signals(-code).name}" if code < 0 else f"exited with {code}"

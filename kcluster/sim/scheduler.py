@@ -15,7 +15,8 @@ MS = 1000
 
 
 def draw(random: Random, between: tuple[int, int]) -> int:
-    """Draw the same as `random.randint(*between)`, in half of the time. Most draws are delays."""
+    """Return the same number as `random.randint(*between)`, in half of the time. Most random
+    numbers of a simulation are delays, which use this."""
     low, high = between
     width = high - low + 1
     bits = width.bit_length()

@@ -29,7 +29,7 @@ FAULT_GRAIN_MS = 50
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """One run of the search."""
+    """One run of the search for a shorter failing simulation."""
 
     number: int
     """The number of the run, from 1."""
@@ -42,7 +42,7 @@ class Attempt:
 
 @dataclass(frozen=True, slots=True)
 class Shrunk:
-    """The result of the search."""
+    """The shortest failing simulation that the search has found."""
 
     first: TrialOutcome
     """The outcome of the original trial."""

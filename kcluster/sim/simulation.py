@@ -1,7 +1,7 @@
 """Runs one simulation from a seed: load, faults, recovery, and the final checks.
 
     start          the cluster starts, and topics are created
-    fault phase    clients produce and consume while `Faults` injects faults. The invariants are
+    fault phase    clients produce and consume while faults are injected. The invariants are
                    checked after every turn
     heal           all faults end, and producers stop
     converge       the cluster must recover in time: all partitions have a leader and a full ISR,
@@ -9,7 +9,7 @@
     verdict        the history of the clients must have no anomalies and no unexpected errors
 
 `kcluster sim --seed N --trace` runs one simulation and prints its journal. `options` draws the
-properties of a seed, and `rare` counts the rare states that it reaches.
+properties of a seed, and `rare_states` counts the rare states that it reaches.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ TOPIC = "orders"
 
 @dataclass(slots=True)
 class Result:
-    """The result of a simulation."""
+    """The history, the anomalies and the statistics of a simulation that has run to its end."""
 
     seed: int
     options: Options
@@ -214,8 +214,8 @@ class Simulation:
         return core
 
     def run(self) -> Result:
-        """Run the simulation. Raises InvariantViolated for a violated invariant, and NotReached
-        when the cluster does not recover in time."""
+        """Run the simulation. Raises InvariantViolated for a violated invariant, and
+        ConditionTimeout when the cluster does not recover in time."""
         with self.transactions.few_epochs():
             return self._run()
 
@@ -310,8 +310,8 @@ class Simulation:
         return client
 
     def _member(self, name: str) -> SimClient:
-        """A client for a group member. It fetches many partitions at once, and `Watch` does not
-        check such replies."""
+        """Create a client for a group member. It fetches many partitions at once, and
+        `ClusterObserver` does not check such responses."""
         client = SimClient(self.cluster, name, self.history)
         self.clients.append(client)
         return client

@@ -1,4 +1,4 @@
-"""Ends a process when the process that started it has ended."""
+"""Makes a process exit when the process that started it has exited."""
 
 from __future__ import annotations
 

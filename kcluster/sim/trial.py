@@ -1,6 +1,6 @@
 """Runs one seed, and describes the result.
 
-    Trial         what to run: seed, length of the fault phase, skipped faults, mutant
+    SimTrial      what to run: seed, length of the fault phase, skipped faults, mutant
     run()         runs it in this process, and catches all errors of the simulation
     TrialOutcome  what happened, with a `failure` when a check has failed
 
@@ -38,11 +38,11 @@ MESSAGE_MAX = 4000
 
 HUNG = "hung"
 DIED = "died"
-"""Failures of a simulation that its starter reports: it took too long, or its process ended."""
+"""Failures of a simulation that its starter reports: it took too long, or its process died."""
 
 
 class Trial(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What to run."""
+    """The seed and the options of one simulation."""
 
     seed: int
     fault_ms: int = FAULT_MS
@@ -51,7 +51,8 @@ class Trial(msgspec.Struct, frozen=True, omit_defaults=True):
     mutant: str = ""
     """A name of `ALL_MUTANTS`."""
     share_groups: int | None = None
-    """None: the mutant or the seed decides, as with `streams_groups`."""
+    """The number of share groups. With None, the mutant or the seed decides, as with
+    `streams_groups`."""
     streams_groups: int | None = None
 
     def command(self, *extra: str, seeds: range | None = None) -> str:
@@ -79,7 +80,7 @@ class FaultReport(msgspec.Struct, frozen=True):
 
     number: int
     at_ms: int
-    """In simulated time."""
+    """The simulated time of the fault."""
     kind: str
     did: list[str]
     """The lines of the journal that say what faults did in this millisecond."""
@@ -207,11 +208,11 @@ class Numbers:
     """A set of numbers, written as "3,7-9,12-". The last part contains all numbers from 12 on."""
 
     ranges: tuple[tuple[int, float], ...]
-    """(first, last), inclusive."""
+    """The (first, last) of each range, inclusive."""
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """Raises UsageError when `text` has another format."""
+        """Parse a string such as "3,7-9,12-". Raises UsageError when it has another format."""
         ranges: list[tuple[int, float]] = []
         for part in text.split(",") if text else []:
             match = re.fullmatch(r"\s*(\d+)(-(\d*))?\s*", part)

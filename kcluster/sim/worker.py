@@ -2,12 +2,12 @@
 
     starter                                         worker
                      <---------------- READY        all modules are imported
-      Trial          ---------------->              a line of JSON
+      SimTrial       ---------------->              a line of JSON
                      <---------------- TrialOutcome      a line of JSON
       end of input   ---------------->              the worker exits
 
-A worker exits when its starter has ended, which it checks every second. If it hangs so that it
-cannot check, a timer ends it after SECONDS of CPU time. On SIGUSR1 it writes its traceback to
+A worker exits when its starter has exited, which it checks every second. If it hangs so that it
+cannot check, a timer kills it after SECONDS of CPU time. On SIGUSR1 it writes its traceback to
 standard error.
 """
 

@@ -45,7 +45,7 @@ class Killed(BaseException):
 
 
 class ReplySink(Protocol):
-    """The connections of clients to the process."""
+    """The client connections of a simulated broker, to which it sends its responses."""
 
     def reply(self, connection: int, frame: bytes) -> None:
         """Send a reply. `frame` has no length prefix."""

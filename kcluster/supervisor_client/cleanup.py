@@ -36,7 +36,7 @@ class CleanedPartition(msgspec.Struct):
 
     @property
     def text(self) -> str:
-        """What was deleted, or why nothing was."""
+        """A message that says what was deleted, or why nothing was."""
         done = []
         if self.segments:
             what = f"{counted(self.segments, 'segment')} deleted, {self.size_bytes:,} bytes"
@@ -83,7 +83,6 @@ def clean_up(
 
 
 def _add(cleaned: CleanedPartition, log: CleanedLog, *, has_compacted: bool) -> None:
-    """Add the response of the partition's leader."""
     cleaned.log_start_offset = log.log_start_offset
     cleaned.segments += log.segments
     cleaned.size_bytes += log.size_bytes
@@ -93,8 +92,8 @@ def _add(cleaned: CleanedPartition, log: CleanedLog, *, has_compacted: bool) -> 
 
 
 def _unfinished(logs: dict[int, dict[TopicPartition, CleanedLog]], ids: Sequence[int]) -> list[int]:
-    """The brokers that have not responded, or that have more to delete or to compact. Followers
-    delete what their leader has deleted."""
+    """Return the brokers that have not responded, or that have more to delete or to compact.
+    Followers delete what their leader has deleted."""
     starts = {
         (id, tp): log.log_start_offset
         for own in logs.values()

@@ -31,16 +31,17 @@ _OPTIONAL_VARIABLES: Final = (
 
 
 def variables_of_other_cluster(environment: Mapping[str, str]) -> list[str]:
-    """The variables that `kcluster env` or `kcluster run` has set, and that not each cluster has.
-    Without a sign of these commands, such variables are the user's own."""
+    """Return the optional variables that `kcluster env` or `kcluster run` has set for an earlier
+    cluster. Without a sign of these commands, such variables are the user's own."""
     is_ours = "KCLUSTER_DIRECTORY" in environment or "KCLUSTER_RUN" in environment
     return [name for name in _OPTIONAL_VARIABLES if is_ours and name in environment]
 
 
 @dataclass(frozen=True, slots=True)
 class ClientSettings:
-    """Each property has the settings by the names that one kind of client gives them. With the
-    mechanism OAUTHBEARER, the program has to add its token."""
+    """The connection settings for a local cluster. Each property has the settings by the names that
+    one kind of client gives them. With the mechanism OAUTHBEARER, the program has to add its
+    token."""
 
     bootstrap: str
     """The addresses of all brokers, separated by commas."""
@@ -51,7 +52,7 @@ class ClientSettings:
     mechanism: str = ""
     """The SASL mechanism; empty without authentication."""
     user: str = ""
-    """Empty with OAUTHBEARER, where the token names the user."""
+    """The name of the user. It is empty with OAUTHBEARER, where the token names the user."""
     password: str = field(default="", repr=False)
     certificate: str = ""
     """The file with the certificate and the key of the client, if it has one."""
@@ -93,7 +94,8 @@ class ClientSettings:
 
     @property
     def schema_registry(self) -> dict[str, str]:
-        """For `SchemaRegistryClient` of confluent-kafka. Empty when there is no registry."""
+        """The settings for `SchemaRegistryClient` of confluent-kafka. Empty when there is no
+        registry."""
         if not self.registry_url:
             return {}
         settings = {"url": self.registry_url}
@@ -121,7 +123,8 @@ class ClientSettings:
 
     @property
     def librdkafka(self) -> dict[str, str]:
-        """For all clients that use librdkafka, such as confluent-kafka for Python, .NET and Go."""
+        """The settings for all clients that use librdkafka, such as confluent-kafka for Python,
+        .NET and Go."""
         settings = {"bootstrap.servers": self.bootstrap, "security.protocol": self.protocol}
         if self.ca_file:
             settings["ssl.ca.location"] = self.ca_file
@@ -142,7 +145,7 @@ class ClientSettings:
 
     @property
     def java(self) -> dict[str, str]:
-        """For the clients and tools of Apache Kafka 2.7 and later (KIP-651)."""
+        """The settings for the clients and tools of Apache Kafka 2.7 and later (KIP-651)."""
         settings = {"bootstrap.servers": self.bootstrap, "security.protocol": self.protocol}
         if self.ca_file:
             settings |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": self.ca_file}
@@ -192,7 +195,6 @@ class ClientSettings:
 
 
 def _quoted(text: str) -> str:
-    """A value in the syntax of JAAS."""
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
@@ -201,15 +203,16 @@ class UnknownPassword(NotFound):
 
 
 def certificate_file(security_dir: Path, user: str) -> Path:
-    """Where `kcluster cert client USER` writes the certificate and the key of a client."""
+    """Return where `kcluster cert client USER` writes the certificate and the key of a client."""
     return security_dir / "clients" / f"{quote(user, safe='=,')}.pem"
 
 
 def client_settings(
     directory: Path, cluster: ClusterFile, user: str | None = None, password: str = ""
 ) -> ClientSettings:
-    """The settings for a cluster in this directory. Without `user`, those of `admin`, if clients
-    can authenticate with a password. Without `password`, the one in the directory is used.
+    """Return the client settings for the cluster in this directory. Without `user`, those of
+    `admin`, if clients can authenticate with a password. Without `password`, the one in the
+    directory is used.
 
     Raises UsageError when kcluster has neither a password nor a certificate for this user."""
     security = cluster.security

@@ -32,7 +32,7 @@ RESPONSE_MS = 5_000
 """The default timeout of a request. Commands that take longer have their own."""
 
 SLACK_MS = 2_000
-"""Added to the timeout of a command, which the supervisor itself keeps."""
+"""How much longer the client waits than the timeout that the supervisor applies to a command."""
 
 CHECK_MS = 250
 """How often a client that waits for a response checks that the supervisor still responds."""
@@ -57,7 +57,7 @@ class SupervisorStopped(ControlTimeout):
 
 
 class SupervisorEnded(NotRunning):
-    """The supervisor has ended, so it is useless to repeat the request."""
+    """The supervisor has exited, so it is useless to repeat the request."""
 
 
 class ClientContext(zmq.Context[zmq.Socket[bytes]]):
@@ -102,8 +102,8 @@ def make_dealer(context: zmq.Context[Any], endpoint: str) -> zmq.Socket[bytes]:
 
 
 RESPONSES: Final = msgspec.msgpack.Decoder(c.NumberedResponse)
-"""Made at the import, because msgspec 0.22 may crash when two threads make the first decoder of a
-type at the same time."""
+"""The decoder of responses. It is created at import time, because msgspec 0.22 may crash when two
+threads create the first decoder of a type at the same time."""
 
 
 class ControlClient(ZmqClient):
@@ -118,7 +118,8 @@ class ControlClient(ZmqClient):
         holder: Callable[[], int | None] | None = None,
     ) -> None:
         """With `supervisor_pid`, the client notices at once when that process is stopped.
-        `holder` returns None when the supervisor has ended; requests then raise SupervisorEnded."""
+        `holder` returns None when the supervisor has exited; requests then raise
+        SupervisorEnded."""
         self._holder = holder
         self.name = name
         self._pid = supervisor_pid or 0
@@ -155,11 +156,11 @@ class ControlClient(ZmqClient):
         return response
 
     def states(self) -> list[bus.ProcessState]:
-        """The states of all server processes, the coordinator first."""
+        """Return the states of all server processes, the coordinator first."""
         return [info.state for info in self.describe().processes]
 
     def command(self, command: c.Command, timeout_ms: int = RESPONSE_MS) -> c.Done:
-        """Have the supervisor carry out the command. Raises UsageError when that refuses it, and
+        """Have the supervisor carry out the command. Raises UsageError if it refuses, and
         ControlTimeout when it does not respond."""
         own_ms: int = getattr(command, "timeout_ms", 0)
         if isinstance(command, c.Restart | c.Heal):
@@ -169,7 +170,7 @@ class ControlClient(ZmqClient):
         return response
 
     def advance_clock(self, command: c.AdvanceClock) -> c.ClockAdvanced:
-        """Move the clock. This works as `command` does, but the response has another type."""
+        """Move the clock. This works as `run_command` does, but the response has another type."""
         response = self._request(command, command.timeout_ms + SLACK_MS)
         assert isinstance(response, c.ClockAdvanced)
         return response
@@ -263,7 +264,7 @@ class ControlClient(ZmqClient):
 
 
 def silent(name: str, supervisor_pid: int) -> ControlTimeout:
-    """The error for a supervisor that does not respond, because it hangs or has ended."""
+    """Build the error for a supervisor that does not respond, because it hangs or has exited."""
     process = f"pid {supervisor_pid}" if supervisor_pid else "its process"
     error = ControlTimeout
     why = f"{process} hangs, is very busy, or has ended"
@@ -275,8 +276,8 @@ def silent(name: str, supervisor_pid: int) -> ControlTimeout:
 
 
 def lost(name: str, supervisor_pid: int) -> NotRunning:
-    """Return the error for a client that follows a supervisor which has fallen silent. No request
-    has timed out then, so the cluster counts as not running."""
+    """Build the error for a supervisor that has stopped responding while a client follows its
+    events. No request has timed out then, so the cluster counts as not running."""
     error = silent(name, supervisor_pid)
     return NotRunning(error.what, error.why, error.hint)
 
@@ -305,7 +306,8 @@ class BusClient(ZmqClient):
     def __init__(self) -> None:
         self._context = ClientContext()
         self._sockets: dict[tuple[int, int], zmq.Socket[bytes]] = {}
-        """By (id, incarnation), because each incarnation has its own address."""
+        """The socket for each (process id, incarnation), because each incarnation has its own
+        address."""
         self._numbers = itertools.count(1)
         watch(self)
 

@@ -121,8 +121,8 @@ class ClusterFile(msgspec.Struct):
 
 
 _DECODER: Final = msgspec.json.Decoder(ClusterFile)
-"""Made at the import, because msgspec 0.22 crashes when one thread decodes a class while another
-one examines it for its first use."""
+"""The decoder of cluster.json. It is created at import time, because msgspec 0.22 crashes when one
+thread decodes a class while another one examines it for its first use."""
 
 
 def data_home() -> Path:
@@ -135,7 +135,7 @@ def data_home() -> Path:
 
 
 def security_dir(directory: Path) -> Path:
-    """Where the cluster in this directory has its certificates, keys and passwords."""
+    """Return where the cluster in this directory has its certificates, keys and passwords."""
     return directory / "security"
 
 
@@ -157,8 +157,9 @@ def check_name(name: str) -> str:
 
 
 def spare_home() -> Path | None:
-    """A directory with links to clusters, used when the data home cannot be written. None when the
-    data home can be written, and when the directory does not exist or other users can write it."""
+    """Return the directory with links to clusters, used when the data home cannot be written. None
+    when the data home can be written, and when the directory does not exist or other users can
+    write it."""
     wanted = data_home().absolute()
     there = next(place for place in (wanted, *wanted.parents) if place.exists())
     if os.access(there, os.W_OK | os.X_OK):
@@ -173,8 +174,8 @@ def spare_home() -> Path | None:
 
 
 def locate(name: str) -> Path:
-    """The directory of the cluster with this name, whether it exists or not. Follows the links that
-    `--dir` creates."""
+    """Return the directory of the cluster with this name, whether it exists or not. Follows the
+    links that `--dir` creates."""
     place = data_home() / check_name(name)
     spare = spare_home()
     for link in (place, spare / name if spare is not None else None):
@@ -187,8 +188,8 @@ def locate(name: str) -> Path:
 
 
 def saved_file(name: str) -> Path:
-    """The file for the saved name of a cluster that kcluster does not run; see `saved.py`. No local
-    cluster has its directory, because no name begins with a dot."""
+    """Return the file for the saved name of a cluster that kcluster does not run; see
+    `saved_clusters.py`. No local cluster has its directory, because no name begins with a dot."""
     return data_home() / ".saved" / f"{check_name(name)}.json"
 
 
@@ -200,7 +201,8 @@ def is_saved(name: str) -> bool:
 
 
 def refuse_saved(name: str) -> None:
-    """Raise UsageError for a saved name. Call this before work that needs a local cluster."""
+    """Raise UsageError if this is the saved name of a cluster that kcluster does not run. Call this
+    before work that needs a local cluster."""
     if is_saved(name):
         raise InvalidInput(
             f"{name} is the saved name of a cluster that kcluster does not run",
@@ -268,15 +270,15 @@ def is_ephemeral_directory(directory: Path) -> bool:
 
 
 def ephemeral_bases() -> list[str]:
-    """The directories in which `processes/datadir/temporary.py` creates those of ephemeral
-    clusters."""
+    """Return the directories in which `processes/datadir/temporary.py` creates the directories of
+    ephemeral clusters."""
     import tempfile  # noqa: PLC0415 - takes 10 ms, and few commands need it
 
     return list(dict.fromkeys((tempfile.gettempdir(), "/tmp", MEMORY)))
 
 
 def data_missing(name: str, hint: str = "") -> UsageError:
-    """The error of all commands for a cluster that `is_data_missing`."""
+    """Build the error for a cluster whose data directory is missing (see `is_data_missing`)."""
     return NotRunning(
         f"cluster {name}: its data in {locate(name)} is not there",
         "mount its disk or move the directory back; if the data is lost, forget the cluster",
@@ -317,8 +319,9 @@ def _entries(home: Path | None) -> list[Path]:
 
 
 def holder(directory: Path) -> int | None:
-    """The pid of the process that has locked the file `lock` in the directory: the supervisor for
-    that of a cluster, and a server for its data. None when it is not locked."""
+    """Return the pid of the process that has locked the file `lock` in this directory, or None if
+    it is not locked. The supervisor locks the directory of a cluster, and a server that of its
+    data."""
     try:
         fd = os.open(directory / "lock", os.O_RDWR | os.O_CLOEXEC)
     except OSError:
@@ -334,7 +337,7 @@ def holder(directory: Path) -> int | None:
 
 
 def recorded_cluster(name: str) -> tuple[Path, ClusterFile]:
-    """The directory and the content of cluster.json, whether the cluster runs or not. Raises
+    """Return the directory and the content of cluster.json, whether the cluster runs or not. Raises
     NotRunning when there is no cluster with this name."""
     directory = locate(name)
     cluster = read_cluster(directory)
@@ -360,7 +363,7 @@ def recorded_cluster(name: str) -> tuple[Path, ClusterFile]:
 
 
 def _renamed(name: str) -> str | None:
-    """The new name of a cluster whose directory was renamed since its last start."""
+    """Return the new name of a cluster whose directory was renamed since its last start."""
     for other, directory in list_clusters():
         with contextlib.suppress(UsageError):
             stored = read_cluster(directory)
@@ -370,7 +373,8 @@ def _renamed(name: str) -> str | None:
 
 
 def running_cluster(name: str) -> ClusterFile:
-    """The content of cluster.json. Raises NotRunning when the cluster does not run."""
+    """Return the content of cluster.json of a running cluster. Raises NotRunning when the cluster
+    does not run."""
     directory, cluster = recorded_cluster(name)
     if holder(directory) is None or not cluster.control_endpoint:
         raise NotRunning(

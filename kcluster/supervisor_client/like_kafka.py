@@ -1,4 +1,4 @@
-"""Checks the option `--like-kafka` of whatever starts or joins a cluster."""
+"""Checks the option `--like-kafka` wherever a cluster is started or joined."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from kcluster.supervisor_client.wording import command, option
 
 
 def checked_release(version: str | None) -> str | None:
-    """The release of a version as the user has written it: "3.9" for 3.9.1. Raises InvalidInput."""
+    """Return the Kafka release of a version that the user has typed: "3.9" for 3.9.1. Raises
+    InvalidInput for an unsupported one."""
     if version is None:
         return None
     if (release := release_of(version)) is None:
@@ -27,7 +28,8 @@ def checked_release(version: str | None) -> str | None:
 
 
 def check_release(cluster: ClusterFile, wanted: str | None) -> None:
-    """Raises UsageError when the cluster exists, and is not like the `wanted` release."""
+    """Raise UsageError if the cluster exists and was not created like the `wanted` Kafka
+    release."""
     if cluster.brokers and wanted not in (None, cluster.like_kafka):
         like = cluster.like_kafka
         created = f"like Kafka {like}" if like else f"without {option('like_kafka')}"

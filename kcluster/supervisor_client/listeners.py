@@ -8,7 +8,8 @@
 Broker 1 has the first port of each listener. The ports of the other brokers follow with the same
 distances as on the first listener.
 
-Every command imports this module, and only a start needs `wording.py`, so that is imported late.
+Every command imports this module, and only a start needs `option_names.py`, so that is imported
+late.
 """
 
 from __future__ import annotations
@@ -22,14 +23,15 @@ from kcluster.basics.model import address_text
 from kcluster.errors import InvalidInput
 
 WILDCARDS: Final = ("0.0.0.0", "::")
-"""They stand for all IPv4 addresses of this machine, and for all IPv6 and IPv4 addresses."""
+"""The wildcard addresses: one for all IPv4 addresses of this machine, and one for all IPv6 and IPv4
+addresses."""
 
 _NAME = re.compile(r"[a-zA-Z0-9_]([a-zA-Z0-9_.-]{0,253}[a-zA-Z0-9_])?\.?")
 _IPV6 = re.compile(r"[0-9a-fA-F:.]*:[0-9a-fA-F:.]*(%[a-zA-Z0-9_.-]+)?")
 
 
 class OtherListener(msgspec.Struct):
-    """A listener of the option `--listen`."""
+    """An additional listener, as the option `--listen` defines it."""
 
     host: str
     port: int
@@ -51,7 +53,7 @@ class OtherListener(msgspec.Struct):
 
 
 def local_host(host: str) -> str:
-    """The host with which programs on this machine connect to a listener on `host`."""
+    """Return the host with which programs on this machine connect to a listener on `host`."""
     return "127.0.0.1" if host in WILDCARDS else host
 
 
@@ -122,7 +124,7 @@ def parse_listen(text: str) -> OtherListener:
 
 
 def _split(text: str) -> tuple[str, int]:
-    """(host, port), with 0 when there is no port."""
+    """Split an address into (host, port). The port is 0 if there is none."""
     host, colon, port = text.rpartition(":")
     if not colon or (":" in host and not host.startswith("[")):
         return _without_brackets(text), 0

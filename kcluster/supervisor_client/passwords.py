@@ -29,13 +29,14 @@ _PLAIN_INSIDE = _PLAIN | {"."}
 
 
 def registry_token_file(security_dir: Path) -> Path:
-    """The file with the token that lets the owner of a cluster do everything in its registry."""
+    """Return the file with the token that lets the owner of a cluster do everything in its
+    registry."""
     return security_dir / "registry.token"
 
 
 def password_file(security_dir: Path, user: str) -> Path:
-    """The file for this user's password. Characters that could lead to another file are replaced,
-    as in a URL."""
+    """Return the file for this user's password. Characters that could lead to another file are
+    replaced, as in a URL."""
     name = "".join(
         character
         if character in (_PLAIN_INSIDE if place else _PLAIN)
@@ -46,8 +47,8 @@ def password_file(security_dir: Path, user: str) -> Path:
 
 
 def make_password() -> str:
-    """A random password of letters, digits, `-` and `_`. So it needs no quotes in any file of
-    settings."""
+    """Return a random password of letters, digits, `-` and `_`. So it needs no quotes in any file
+    of settings."""
     import base64  # noqa: PLC0415 - rarely needed
 
     return base64.urlsafe_b64encode(os.urandom(PASSWORD_BYTES)).decode()
@@ -62,8 +63,8 @@ def read_password(security_dir: Path, user: str) -> str | None:
 
 
 def given_password(path: Path) -> str:
-    """The first line of a file that a user names. Raises UsageError when it cannot be a
-    password."""
+    """Return the first line of a password file that the user has named. Raises UsageError if it
+    cannot be a password."""
     try:
         password = _first_line(path.expanduser())
     except OSError as error:
@@ -83,8 +84,8 @@ def given_password(path: Path) -> str:
 
 
 def _first_line(path: Path) -> str:
-    """Raises OSError, and UnicodeDecodeError when the file is not text in UTF-8, or in UTF-16 with
-    a byte order mark, as PowerShell writes it."""
+    """Return the first line of a file. Raises OSError, and UnicodeDecodeError when the file is not
+    text in UTF-8, or in UTF-16 with a byte order mark, as PowerShell writes it."""
     with path.open("rb") as file:
         start = file.read(8 * PASSWORD_MAX)
     is_utf16 = start.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
@@ -94,7 +95,7 @@ def _first_line(path: Path) -> str:
 
 
 def write_password(security_dir: Path, user: str, password: str) -> None:
-    """Keep a password, in place of an earlier one. Raises OSError."""
+    """Store the password of a user, replacing an earlier one. Raises OSError."""
     path = password_file(security_dir, user)
     for directory in (security_dir, path.parent):
         directory.mkdir(0o700, exist_ok=True)

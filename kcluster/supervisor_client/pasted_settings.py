@@ -10,11 +10,11 @@ from typing import Final
 from kcluster.supervisor_client.client_settings import TOKENS, ClientSettings
 
 TOKEN_FILE: Final = "/path/to/token.jwt"
-"""Stands for the file with the token of the user, who replaces it."""
+"""A placeholder for the token file, which the user replaces."""
 
 
 def java(settings: ClientSettings) -> str:
-    """A properties file, as Kafka's own tools take it."""
+    """Format the settings as a properties file for Java clients and Kafka's own tools."""
     both = settings.java | settings.java_registry
     lines = [f"{name}={_property(value)}" for name, value in both.items()]
     if settings.mechanism == TOKENS:
@@ -28,7 +28,8 @@ def java(settings: ClientSettings) -> str:
 
 
 def _property(value: str) -> str:
-    """`java.util.Properties` reads a backslash as an escape, and files as ISO 8859-1."""
+    """Escape a value for `java.util.Properties`, which reads a backslash as an escape, and files as
+    ISO 8859-1."""
     value = re.sub(r"^ ", r"\\ ", value.replace("\\", "\\\\"))
     units = value.encode("utf-16-be")
     codes = [int.from_bytes(units[at : at + 2], "big") for at in range(0, len(units), 2)]
@@ -36,8 +37,8 @@ def _property(value: str) -> str:
 
 
 def librdkafka(settings: ClientSettings) -> str:
-    """A file as `kcat -F` takes it. The names and values are also those of the settings in a
-    program."""
+    """Format the settings as a file for `kcat -F`. Programs that use librdkafka have the same names
+    and values."""
     lines = [f"{name}={value}" for name, value in settings.librdkafka.items()]
     if settings.mechanism == TOKENS:
         lines.append("# The program sets the token in a callback, such as oauth_cb in Python.")
@@ -59,7 +60,8 @@ class Token(AbstractTokenProvider):
 
 
 def python(settings: ClientSettings) -> str:
-    """The arguments for `KafkaProducer` and the other classes of kafka-python."""
+    """Format the settings as arguments for `KafkaProducer` and the other classes of
+    kafka-python."""
     before: list[str] = []
     lines = [f"    {name}={value!r}," for name, value in settings.python.items()]
     if settings.mechanism == TOKENS:
@@ -70,7 +72,7 @@ def python(settings: ClientSettings) -> str:
 
 
 def node(settings: ClientSettings) -> str:
-    """The arguments for `new Kafka` of KafkaJS."""
+    """Format the settings as arguments for `new Kafka` of KafkaJS."""
     lines = [f"  brokers: {_text(settings.bootstrap.split(','))},"]
     if settings.ca_file:
         files = {"ca": settings.ca_file}
@@ -114,7 +116,7 @@ password."""
 
 
 def go(settings: ClientSettings) -> str:
-    """The options for `kgo.NewClient` of franz-go."""
+    """Format the settings as options for `kgo.NewClient` of franz-go."""
     before, options = [], [f"kgo.SeedBrokers({_text(settings.bootstrap.split(','))[1:-1]}),"]
     if settings.ca_file:
         before = [
@@ -144,5 +146,6 @@ def go(settings: ClientSettings) -> str:
 
 
 def _text(value: str | list[str]) -> str:
-    """A text or a list of texts, in the syntax that JavaScript and Go share."""
+    """Format a string or a list of strings as a literal, in the syntax that JavaScript and Go
+    share."""
     return json.dumps(value, ensure_ascii=False)

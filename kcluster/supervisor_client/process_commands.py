@@ -21,9 +21,9 @@ ProcessCommand = c.Kill | c.Pause | c.Resume | c.Start | c.Restart | c.Stop
 
 class Verb(msgspec.Struct, frozen=True):
     name: str
-    """The command of `kcluster`."""
+    """The name of the `kcluster` command."""
     doing: str
-    """Stands before the name of a process while the command runs."""
+    """The word before the name of a process while the command runs, such as "killing"."""
     state: str
     """The state of the processes afterwards."""
 
@@ -39,8 +39,8 @@ VERBS: Final[dict[type[ProcessCommand], Verb]] = {
 
 
 def words_of(command: ProcessCommand) -> str:
-    """What follows `kcluster` on the command line, for the processes, the signal and the time after
-    which they run again."""
+    """Return the arguments of `kcluster` for this command, with its processes, its signal and the
+    time after which they run again."""
     words = [VERBS[type(command)].name]
     words += ["--coordinator" if id == COORDINATOR else str(id) for id in command.ids]
     if isinstance(command, c.Kill) and command.signal != signal.SIGKILL:

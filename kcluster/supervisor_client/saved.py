@@ -18,8 +18,8 @@ from kcluster.supervisor_client.find import data_home, is_name, is_saved, saved_
 
 
 class SavedCluster(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The fields up to `registry_password_file` have the values of the options with their names.
-    Paths are absolute."""
+    """The saved connection options of a cluster that kcluster does not run. The fields up to
+    `registry_password_file` have the values of the options with their names. Paths are absolute."""
 
     bootstrap: str
     tls: bool = False
@@ -43,7 +43,7 @@ class SavedCluster(msgspec.Struct, frozen=True, omit_defaults=True):
         return {name: value for name, value in values.items() if name not in others}
 
     def encoded(self) -> bytes:
-        """The content of its file."""
+        """Return the content of the file in which this cluster is saved."""
         return msgspec.json.encode(_ReadOnly(self) if self.is_read_only else self)
 
 
@@ -55,7 +55,8 @@ msgspec.json.Decoder(_ReadOnly)  # before any thread needs it: see `_DECODER` in
 
 
 def read_saved(name: str) -> SavedCluster | None:
-    """None when no cluster is saved under this name. Raises UsageError for a damaged file."""
+    """Return the cluster that is saved under this name, or None. Raises UsageError for a damaged
+    file."""
     if not is_saved(name):
         return None
     path = saved_file(name)

@@ -1,13 +1,13 @@
-"""Names the options of a start in errors, in the words of the reader who can change them.
+"""Spells the start options in error messages as the user has to write them.
 
 A cluster is started by `kcluster up`, by `kcluster run`, or by a Python program. Code that refuses
-a start writes `option("port")` and `command(port=19092)`, and these become:
+a start writes `option_name("port")` and `start_command(port=19092)`, and these become:
 
     up        --port    kcluster up --port 19092
     run       --port    kcluster run --port 19092 -- COMMAND
     python    port      Cluster(port=19092)
 
-A reader who lacks an option is told that of `kcluster up`.
+Where an option does not exist, the error names that of `kcluster up`.
 """
 
 from __future__ import annotations
@@ -31,7 +31,8 @@ _reader: Final = ContextVar[Reader]("reader", default="up")
 
 
 class Words(msgspec.Struct, frozen=True):
-    """The same thing for each reader; empty for a reader who does not have it."""
+    """The spellings of one option for `kcluster up`, `kcluster run` and Python. A spelling is empty
+    where the option does not exist."""
 
     up: str
     run: str
@@ -39,7 +40,7 @@ class Words(msgspec.Struct, frozen=True):
 
     @property
     def text(self) -> str:
-        """The words of the present reader."""
+        """The spelling for the way in which the cluster is being started now."""
         return str(getattr(self, _reader.get()))
 
 
@@ -71,7 +72,8 @@ ANY_PORT: Final = Words(
 )
 
 EPHEMERAL: Final = Words(" --ephemeral", "", "")
-"""Follows a `command` for a cluster without a directory, which is the default of the others."""
+"""The suffix of a `start_command` for a cluster without a directory. Only `kcluster up` needs one,
+because that is the default of the others."""
 
 CONFIG_EXAMPLE: Final = Words(
     "kcluster up -X num.partitions=3",
@@ -82,7 +84,8 @@ CONFIG_EXAMPLE: Final = Words(
 
 @contextmanager
 def worded_for(reader: Reader) -> Iterator[None]:
-    """Errors that arise in the block are for this reader. Elsewhere, they are for `kcluster up`."""
+    """Make errors in the block spell options as `up`, `run` or Python does. Outside of such a
+    block, they are spelled for `kcluster up`."""
     before = _reader.set(reader)
     try:
         yield
@@ -91,13 +94,13 @@ def worded_for(reader: Reader) -> Iterator[None]:
 
 
 def option(name: str) -> str:
-    """What the reader calls one of `OPTIONS`."""
+    """Return the name of one of `OPTIONS` as the user has to write it."""
     return OPTIONS[name].text or f"kcluster up {OPTIONS[name].up}"
 
 
 def command(**values: object) -> str:
-    """How the reader starts a cluster with these `OPTIONS`. Values that are None are left out, and
-    `timeout` is in seconds."""
+    """Return the command or the Python expression that starts a cluster with these `OPTIONS`.
+    Values that are None are left out, and `timeout` is in seconds."""
     given = {name: value for name, value in values.items() if value is not None}
     reader = _reader.get() if all(OPTIONS[name].text for name in given) else "up"
     words = []
@@ -116,7 +119,7 @@ def checked_configs(given: Mapping[str, str]) -> Start:
     """Check the broker configs of a start. Raises UsageError when some are not accepted.
 
     The definitions of configs quote the options of `kcluster up` that take their place, because
-    the manual and Kafka's tools show them, too. The error quotes those of the reader."""
+    the manual and Kafka's tools show them, too. The error quotes those that the user can set."""
     from kcluster.config.start import checked_start  # noqa: PLC0415 - most starts have no configs
 
     try:

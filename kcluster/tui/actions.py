@@ -22,7 +22,8 @@ from kcluster.tui.widgets.dialog import Choice, Menu
 from kcluster.wire.bus import control as c
 
 SIGNALS = {"k": (signal.SIGKILL, "9"), "t": (signal.SIGTERM, "1"), "i": (signal.SIGINT, "2")}
-"""By key: the signal, and a digit that also chooses it when no broker has this id."""
+"""The signal for each key of the kill menu, and a digit that also chooses it when no broker has
+this id."""
 PAUSE_MS = 5_000
 RESTART_AFTER_MS = 5_000
 TIMEOUT_MS = 30_000
@@ -30,9 +31,10 @@ DEFAULT_CLUSTER = "dev"
 
 LOAD = ("load", "--duration", "0", "--rate", "500", "--size", "1000", "--settle", "20s",
         "--retention-bytes", "4MiB")  # fmt: skip
-"""The rate is visible in the TUI, but leaves most of a laptop's CPU free. The short `--settle`
-is for users who end the load while a killed broker stays down. With this retention, a segment of
-each partition rolls every 12 seconds, and the first one is deleted after a minute."""
+"""The arguments of the load that the TUI starts. The rate is visible in the TUI, but leaves most of
+a laptop's CPU free. The short `--settle` is for users who end the load while a killed broker stays
+down. With this retention, a segment of each partition rolls every 12 seconds, and the first one is
+deleted after a minute."""
 
 FAULTS_SHOWN = 8
 """How many active faults the menu lists, the newest last."""
@@ -49,7 +51,8 @@ class Action:
     done: str
     """The note when it has succeeded."""
     carry_out: Callable[[], object]
-    """Raises an error of kcluster when it fails. A text that it returns replaces `done`."""
+    """Performs the action, and raises an error of kcluster when it fails. If it returns a string,
+    that replaces `done`."""
 
 
 def _send(view: View, command: c.Command) -> Callable[[], object]:
@@ -70,7 +73,7 @@ def _name(id: int) -> str:
 
 
 def on_processes(view: View, command: ProcessCommand) -> Action:
-    """Kill, pause, resume, start, restart or stop processes."""
+    """Return the action that kills, pauses, resumes, starts, restarts or stops processes."""
     verb, names = VERBS[type(command)], ", ".join(map(_name, command.ids))
     match command:
         case c.Kill(_, number, after_ms):
@@ -104,7 +107,7 @@ def isolate(view: View, id: int) -> Action:
 
 
 def heal(view: View, number: int | None = None) -> Action:
-    """End one fault, or all."""
+    """Return the action that ends the fault with this number, or all faults."""
     if number is None:
         doing, done = "ending all faults", "no fault is active"
         return Action(_line(view, "heal"), -1, doing, done, _send(view, c.Heal()))
@@ -113,7 +116,8 @@ def heal(view: View, number: int | None = None) -> Action:
 
 
 def end_outage(view: View, outage: Outage) -> Action:
-    """Heal the fault, or let the processes work again."""
+    """Return the action that ends an outage: it heals the fault, or resumes or starts the
+    processes."""
     if outage.kind == "fault":
         return heal(view, read_as(outage.begun, FaultSet).fault)
     ids = sorted(outage.away)
@@ -134,8 +138,8 @@ def elect_leaders(view: View) -> Action:
 
 
 def lose_records(view: View, partition: PartitionStatus) -> Action:
-    """Kill the leader while it has records that no follower has copied. Producers with acks=1 had
-    been told that they are written."""
+    """Return the action that kills the leader while it has records that no follower has copied.
+    These records were already acknowledged to producers with acks=1."""
     name = f"{partition.topic}-{partition.partition}"
 
     def carry_out() -> str:
@@ -169,7 +173,7 @@ def restart_or_start(view: View) -> Action:
 
 
 Do = Callable[[Action], object]
-"""Carries out an action that was chosen in a menu."""
+"""A callback that performs the action that was chosen in a menu."""
 
 
 def kill_menu(view: View, do: Do) -> Menu:
@@ -188,7 +192,7 @@ def kill_menu(view: View, do: Do) -> Menu:
 
 
 def _selects(view: View, key: str) -> bool:
-    """Whether the key selects a process: a digit, n or N. It is selected then."""
+    """Select a process if the key is a digit, n or N. Return whether one was selected."""
     if key in ("n", "N"):
         view.select_next(1 if key == "n" else -1)
         return True
@@ -196,7 +200,7 @@ def _selects(view: View, key: str) -> bool:
 
 
 def faults_menu(view: View, partition: PartitionStatus | None, do: Do) -> Menu:
-    """Faults for the selected process and for the leader of `partition`."""
+    """Return the menu of faults for the selected process and for the leader of `partition`."""
     id, name = view.selected, view.selected_name
     seconds, restart_s = PAUSE_MS // 1000, RESTART_AFTER_MS // 1000
     choices: list[Choice] = []

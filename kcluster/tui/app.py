@@ -1,4 +1,5 @@
-"""The application: passes keys and clicks on, and shows the lines that `frame.py` draws."""
+"""The Textual application of the TUI. It dispatches keys and clicks, and shows the lines that
+`frame.py` draws."""
 
 from __future__ import annotations
 
@@ -38,7 +39,7 @@ LEAVE_RUNNING, STOP_CLUSTER = "running", "stop"
 WHEEL = 3
 """The number of rows by which the mouse wheel moves."""
 NAME_MAX = 100
-"""The longest name of the file of a picture."""
+"""The maximum length of a screenshot's file name."""
 
 T = TypeVar("T")
 
@@ -51,7 +52,8 @@ class Top(App[str]):
     CSS = "Screen { background: ansi_default; overflow: hidden; }"
 
     class Found(Message):
-        """The watch has a new update, or a problem."""
+        """A message that says that the thread that watches the cluster has a new update or an
+        error."""
 
     class Call(Message):
         """Asks the event loop to run a function. Threads use it to change the view."""
@@ -69,8 +71,9 @@ class Top(App[str]):
         is_drawn: bool = False,
         ending: TuiEnding | None = None,
     ) -> None:
-        """`watch` has been started. `first` is the name of the page that is shown first. `is_drawn`
-        says whether `FirstPicture` is on the terminal. Only a test has no `ending`."""
+        """Create the application. `watch` must have been started. `first` is the name of the page
+        that is shown first. `is_drawn` says whether `FirstPicture` is on the terminal. Only a test
+        has no `ending`."""
         has_terminal = ending is not None and not ending.is_tab
         super().__init__(ansi_color=True, driver_class=TerminalDriver if has_terminal else None)
         self.is_drawn = is_drawn
@@ -114,7 +117,7 @@ class Top(App[str]):
         self._show(self.pages)
 
     def _end(self) -> None:
-        """End the TUI without asking. A choice that the user has made still counts."""
+        """Exit the TUI without asking. A choice that the user has already made still applies."""
         self.exit(self.return_value or LEAVE_RUNNING)
 
     def on_unmount(self) -> None:
@@ -160,8 +163,8 @@ class Top(App[str]):
             self._watch.show(next(filter(None, named), []))
 
     def _is_terminal_behind(self) -> bool:
-        """Whether the terminal has much to read. The application then draws again once it has read
-        all."""
+        """Return whether the terminal has a large backlog of output. If so, the application draws
+        again once the terminal has read all of it."""
         ending = self.ending
         return ending is not None and ending.outbox.is_behind(lambda: self.do_soon(lambda: None))
 
@@ -238,7 +241,7 @@ class Top(App[str]):
     # --- keys and clicks ------------------------------------------------------------------
 
     async def on_event(self, event: events.Event) -> None:
-        """Keys belong to an open dialog first, then to the page, and then to the application."""
+        """Offer a key to the open dialog first, then to the page, and then to the application."""
         if isinstance(event, events.Key) and self.press(event.key, event.character or ""):
             self.draw()
         elif isinstance(event, events.Paste) and self.dialog is not None:
@@ -248,7 +251,7 @@ class Top(App[str]):
             await super().on_event(event)
 
     def press(self, key: str, character: str) -> bool:
-        """Handle a key. False when it has no meaning here."""
+        """Handle a key. Return False if it has no meaning here."""
         self.view.show_note("")
         if key == "ctrl+j":
             key = "enter"  # the terminal made this of it, because it was pressed before our start
@@ -283,7 +286,7 @@ class Top(App[str]):
         return self._of_bar[kind]
 
     def _call(self, target: object, entry: keys.Key, key: str) -> None:
-        """Call the method for a key. Its argument stands in the entry, or is the key itself when
+        """Call the method for a key. Its argument is given in the entry, or is the key itself when
         the method takes one."""
         action, _, argument = entry.action.partition("(")
         self._record(action, argument.rstrip(")") or str(self.view.selected))
@@ -320,7 +323,7 @@ class Top(App[str]):
         self.draw()
 
     def scroll(self, by: int) -> None:
-        """The mouse wheel was turned: -1 for up."""
+        """Handle a turn of the mouse wheel. `by` is -1 for up."""
         if self.dialog is None:
             self.page.move(by * WHEEL)
             self.draw()
@@ -368,7 +371,7 @@ class Top(App[str]):
         self._toggle(Clients, lambda: Clients(self))
 
     def picture(self) -> str:
-        """The TUI as an SVG file."""
+        """Return a screenshot of the TUI as SVG."""
         from kcluster.tui.terminal.svg import svg  # noqa: PLC0415 - rarely needed
 
         lines = self._frame.draw(self.pages, None, *self._canvas.size)

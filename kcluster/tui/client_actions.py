@@ -1,4 +1,4 @@
-"""Actions that use the client, as the commands about topics and groups do."""
+"""TUI actions that use the admin client, as the commands for topics and groups do."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ from kcluster.tui.widgets.dialog import confirm
 
 
 def command_line(view: View, command: str, arguments: Sequence[str], *, after: str = "") -> str:
-    """`command` are the words of the command, and `after` follows its arguments unquoted."""
+    """Return the `kcluster` command line that is equivalent to an action. `command` is the name of
+    the command, and `after` is appended to its arguments without quoting."""
     # For an external cluster, `typed` repeats the options with which the TUI was started.
     suffix = "" if view.is_external or view.name == DEFAULT_CLUSTER else f" -c {view.name}"
     # Only the command itself is adapted: what users have typed may contain "kcluster", too.
@@ -26,7 +27,8 @@ def client_action(
     view: View, command: str, arguments: Sequence[str], doing: str, done: str,
     carry_out: Callable[[Admin], object], *, after: str = "",
 ) -> Action:  # fmt: skip
-    """The arguments of the command are as for `command_line`."""
+    """Return an action that calls `carry_out` with an admin client. `command`, `arguments` and
+    `after` are passed to `command_line`."""
 
     def act() -> object:
         with view.admin(TIMEOUT_MS) as admin:

@@ -1,8 +1,8 @@
 """Background threads that fetch data for the TUI and pass it to a callback.
 
-work        calls a function in a thread, such as an action
-PageFeed    the data of a page, fetched again and again while the page is shown
-LoadFeed    figures of a checked load, which runs in a child process
+run_in_thread   calls a function in a thread, such as an action
+PageFeed        the data of a page, fetched again and again while the page is shown
+LoadFeed        figures of a checked load, which runs in a child process
 """
 
 from __future__ import annotations
@@ -30,12 +30,12 @@ T = TypeVar("T")
 
 TOPIC: Final = "load"
 FIGURES_S: Final = 0.4
-"""Figures of the load are shown at least this far apart, so that its rate does not flicker."""
+"""The minimum time between two updates of the load's figures, so that its rate does not flicker."""
 
 
 def start_action(action: Action, ended: Callable[[str, str], object]) -> None:
-    """Run the action in a thread, which then calls `ended` with the error, or with "", and with
-    what the action has returned if that is text."""
+    """Run the action in a thread, and then call `ended` with the error message and the action's
+    result. Each is "" if there was no error, or if the result is not a string."""
 
     def succeeded(result: object) -> None:
         ended("", result if isinstance(result, str) else "")
@@ -44,10 +44,10 @@ def start_action(action: Action, ended: Callable[[str, str], object]) -> None:
 
 
 class PageFeed(threading.Thread):
-    """Calls `fetch` of a page again and again, while the page is the one that is shown."""
+    """A thread that calls a page's `fetch` repeatedly while that page is shown."""
 
     def __init__(self, page: Page, do_soon: Callable[[Callable[[], object]], object]) -> None:
-        """`do_soon` runs a function in the event loop."""
+        """Create the thread. `do_soon` runs a function in the event loop."""
         super().__init__(name=f"page {page.name}", daemon=True)
         self._page = page
         self._do_soon = do_soon

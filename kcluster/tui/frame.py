@@ -1,4 +1,5 @@
-"""Puts the lines of the TUI together: the bar, the health, a page, and the keys."""
+"""Assembles the lines of the TUI: the bar of pages, the cluster's health, the current page, and the
+list of keys."""
 
 from __future__ import annotations
 
@@ -17,7 +18,8 @@ WIDTH_MIN, HEIGHT_MIN = 60, 16
 KEYS_WIDTH_MIN = 30
 """The list of keys needs this much room beside a note."""
 BROKERS_LINE = 2
-"""The index of the line about the brokers, which pages without them have above."""
+"""The index of the line that summarizes the brokers. It is shown above pages that do not list the
+brokers themselves."""
 BROKERS_FROM = 20
 """Screens of this height have a line about the brokers above each page."""
 
@@ -26,7 +28,7 @@ class Frame:
     """Draws the TUI, and remembers where its parts are, for clicks."""
 
     def __init__(self, view: View, bar: Sequence[str]) -> None:
-        """`bar` has the names of the pages in the bar."""
+        """Create the frame. `bar` has the names of the pages in the top bar."""
         self._view = view
         self._bar = bar
         self.page_top = 0
@@ -37,8 +39,8 @@ class Frame:
     def draw(
         self, pages: Sequence[Page], dialog: Dialog | None, width: int, height: int
     ) -> list[Line]:
-        """The TUI as exactly `height` lines of exactly `width` cells. `pages` are the open ones,
-        the first of them from the bar, and the last one is shown."""
+        """Return the TUI as exactly `height` lines of exactly `width` cells. `pages` are the open
+        pages: the first is one of the bar, and the last one is shown."""
         view = self._view
         self.dialog_at = None
         if width < WIDTH_MIN or height < HEIGHT_MIN:
@@ -71,7 +73,8 @@ class Frame:
         return lines
 
     def bar(self, shown: str) -> Places[str]:
-        """The names of the pages; the capital letter of each is its key."""
+        """Return the top bar with the names of the pages. The capital letter of each name is its
+        key."""
         row: Places[str] = Places()
         for name in self._bar:
             if name == shown:
@@ -83,11 +86,12 @@ class Frame:
         return row
 
     def process_at(self, x: int, width: int) -> int | None:
-        """The process at this column of the line about the brokers."""
+        """Return the id of the process that is shown at column `x` of the line about the
+        brokers."""
         return brokers.one_line(self._view, width).at(x) if self.page_top > BROKERS_LINE else None
 
     def _footer(self, page: Page, dialog: Dialog | None, width: int) -> Line:
-        """The last line: a prompt, a note, or the list of keys."""
+        """Return the last line of the TUI: a prompt, a note, or the list of keys."""
         view = self._view
         if isinstance(dialog, Prompt):
             return dialog.line(width)
@@ -103,7 +107,7 @@ class Frame:
         return row.add(text, "dim").line(width)
 
     def _lay_over(self, lines: list[Line], over: Sequence[Line], width: int) -> None:
-        """Draws `over` in the middle of the TUI, on top of `lines`."""
+        """Draw `over` in the middle of the TUI, on top of `lines`."""
         wide = width_of(plain(over[0]))
         at_x, at_y = (width - wide) // 2, max(2, (len(lines) - len(over)) // 2)
         self.dialog_at = (at_x, at_y, at_x + wide, at_y + len(over))

@@ -92,9 +92,9 @@ def brief(
     *,
     is_read_only: bool,
 ) -> str:
-    """The last line: as many keys as fit, always with help and quit. `general` are the keys of all
-    pages and `own` those of the page, `digits` names the keys that select a broker, such as 1-3,
-    and `state` is that of the selected process."""
+    """Return the list of keys for the TUI's last line: as many as fit, always with help and quit.
+    `general` are the keys of all pages and `own` those of the page, `digits` names the keys that
+    select a broker, such as 1-3, and `state` is that of the selected process."""
     if state in ("stopped", "killed", "failed"):
         general = tuple(
             key._replace(brief="start", action="start") if key.action == "restart" else key

@@ -39,7 +39,7 @@ ROLES = {
 
 
 def wrap(text: str, width: int) -> list[str]:
-    """The text in lines of at most `width` cells, broken at blanks where possible."""
+    """Wrap the text into lines of at most `width` cells, at spaces where possible."""
     lines = []
     for paragraph in text.splitlines():
         line = ""
@@ -57,7 +57,7 @@ def wrap(text: str, width: int) -> list[str]:
 def block(
     text: str, width: int, style: str = "", mark: str = "", mark_style: str = ""
 ) -> list[Line]:
-    """Wrapped text with a mark in front of its first line."""
+    """Return the wrapped text as lines, with a mark in front of the first."""
     room = min(width - 4, TEXT_MAX)
     return [
         ((f" {mark if not place else '':<2}", mark_style), (line, style))
@@ -73,8 +73,8 @@ def clean_lines(text: str) -> str:
 
 
 def guess_lines(course: Course, at: int, width: int, symbols: Symbols) -> list[Line]:
-    """What is to be seen, and the question to guess. `at` is the index of the choice under the
-    cursor."""
+    """Draw the opening of a lesson: what it will show, and the question whose answer the user
+    guesses. `at` is the index of the choice under the cursor."""
     assert course.open is not None
     lesson = course.open.lesson
     lines = [*block(lesson.see, width), EMPTY, *block(lesson.guess.question, width, "title"), EMPTY]
@@ -93,8 +93,8 @@ def step_lines(
     is_ready: bool,
     advice: str = "",
 ) -> list[Line]:
-    """What the last step has shown, the task of this one, and its commands. `advice` says what to
-    do when the step takes too long."""
+    """Draw a step of a lesson: the result of the previous step, the current task, and its commands.
+    `advice` says what to do when the step takes too long."""
     lesson = course.open
     assert lesson is not None
     assert lesson.step is not None
@@ -119,8 +119,8 @@ def step_lines(
 
 
 def end_lines(course: Course, shown: int, width: int) -> list[Line]:
-    """The end of the lesson. `shown` is 0 for what has happened and the guess, 1 for the reason and
-    the last question, and 2 when its answer is shown, too."""
+    """Draw the end of the lesson. `shown` is 0 for what has happened and the guess, 1 for the
+    reason and the last question, and 2 when its answer is shown, too."""
     lesson = course.open
     assert lesson is not None
     end = lesson.lesson.end
@@ -145,8 +145,8 @@ def end_lines(course: Course, shown: int, width: int) -> list[Line]:
 
 
 def earlier_lines(printed: Sequence[tuple[int, str]], width: int, height: int) -> list[Line]:
-    """The output of earlier steps, each under a heading. `printed` has the number of the step with
-    each line. Later steps get their room first."""
+    """Draw the output of earlier steps, each under a heading. `printed` has the number of the step
+    with each line. Later steps get their room first."""
     lines: list[Line] = []
     for step in sorted({step for step, _ in printed}, reverse=True):
         own = [line for of, line in printed if of == step]
@@ -156,8 +156,8 @@ def earlier_lines(printed: Sequence[tuple[int, str]], width: int, height: int) -
 
 
 def output_lines(printed: Sequence[str], width: int, height: int) -> list[Line]:
-    """The last lines that commands have printed, as many as fit. Texts are wrapped, while the lines
-    of tables are cut."""
+    """Draw the last lines that commands have printed, as many as fit. Texts are wrapped, while the
+    lines of tables are cut."""
     lines: list[str] = []
     for line in map(clean, printed[-height:] if height > 0 else ()):
         is_table = GAP in line.strip()
@@ -169,7 +169,7 @@ def output_lines(printed: Sequence[str], width: int, height: int) -> list[Line]:
 
 
 def cluster_lines(course: Course, width: int) -> list[Line]:
-    """The replicas of the lesson's topics, and the groups that read them."""
+    """Draw the replicas of the lesson's topics, and the groups that read them."""
     lesson, snapshot = course.open, course.state.snapshot
     assert lesson is not None
     if snapshot is None:

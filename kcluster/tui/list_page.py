@@ -13,11 +13,12 @@ R = TypeVar("R")
 
 
 class ListPage(Page, Generic[R]):
-    """The cursor stays on its row when rows come, go or change their places."""
+    """The base class of pages with a list. The cursor stays on its row when rows are added, removed
+    or reordered."""
 
     hint: ClassVar[str] = "/ filter   enter: open   esc back"
     nothing: str = "nothing yet"
-    """What an empty list says."""
+    """The text that is shown when the list is empty."""
     is_tail: ClassVar[bool] = False
     """Whether new rows come at the end, and the cursor follows them until it is moved up."""
 
@@ -34,15 +35,15 @@ class ListPage(Page, Generic[R]):
     # --- what a page defines --------------------------------------------------------------
 
     def rows(self) -> Sequence[R]:
-        """All rows, in their order."""
+        """Return all rows in display order, before filtering."""
         raise NotImplementedError
 
     def key_of(self, row: R) -> Hashable:
-        """What identifies a row while its values change."""
+        """Return the key that identifies a row while its values change."""
         raise NotImplementedError
 
     def text_of(self, row: R) -> str:
-        """The text in which the filter searches."""
+        """Return the text of a row that the filter searches."""
         raise NotImplementedError
 
     def line(self, row: R, width: int) -> Line:
@@ -52,24 +53,24 @@ class ListPage(Page, Generic[R]):
         return self.name.lower()
 
     def head(self, width: int) -> Line | None:
-        """The names of the columns."""
+        """Return the line with the column names, or None if the list has none."""
         return None
 
     def foot(self, width: int, height: int) -> list[Line]:
-        """Lines below the list, for example about the row under the cursor."""
+        """Return the lines below the list, for example details of the row under the cursor."""
         return []
 
     # --- rows -----------------------------------------------------------------------------
 
     def found(self) -> list[R]:
-        """The rows that match the filter: they contain all its words."""
+        """Return the rows that contain all words of the filter."""
         words = self.filter.lower().split()
         if not words:
             return list(self.rows())
         return [row for row in self.rows() if all(w in self.text_of(row).lower() for w in words)]
 
     def chosen(self) -> R | None:
-        """The row under the cursor."""
+        """Return the row under the cursor, or None if the list is empty."""
         found = self.found()
         return found[self._place(found)] if found else None
 
@@ -96,7 +97,7 @@ class ListPage(Page, Generic[R]):
             self._is_at_end = self.is_tail and at == len(found) - 1
 
     def click(self, x: int, y: int) -> None:
-        """Choose a row. A click on the row under the cursor goes into it."""
+        """Select the clicked row, or open it if it is selected already."""
         found, at = self.found(), self._first + y - self._top
         if not self._top <= y < self._top + self.room or at >= len(found):
             return
@@ -146,7 +147,8 @@ class ListPage(Page, Generic[R]):
         return framed + below
 
     def _shown(self, count: int) -> str:
-        """The end of the title: how many rows there are, and which of them are shown."""
+        """Return the end of the title, which says how many rows there are and which of them are
+        shown."""
         if count <= self.room:
             return str(count)
         return f"{self._first + 1}-{min(count, self._first + self.room)} of {count}"

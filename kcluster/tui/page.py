@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 class Host(Protocol):
-    """The application, as pages see it."""
+    """The interface that the TUI application offers to its pages."""
 
     @property
     def view(self) -> View: ...
@@ -50,7 +50,7 @@ class Host(Protocol):
         kcluster is shown in the last line."""
 
     def at_end(self, do: Callable[[], object], kill: Callable[[], object] = ...) -> None:
-        """Call `do` when the TUI ends, for example to end a child process. `kill` is called
+        """Call `do` when the TUI exits, for example to stop a child process. `kill` is called
         last, from any thread and also if there was no time for `do`. It must not wait."""
 
     def copy_to_clipboard(self, text: str) -> None:
@@ -74,7 +74,8 @@ class Page:
     """How often `fetch` is called in a thread of its own; 0 for never. A page may change it, for
     example to ask less often when the responses are large."""
     has_brokers: ClassVar[bool] = False
-    """Whether the page shows the brokers itself. Above others stands a line about them."""
+    """Whether the page shows the brokers itself. Other pages get a line about the brokers above
+    them."""
 
     def __init__(self, host: Host) -> None:
         self.host = host
@@ -85,7 +86,7 @@ class Page:
     # --- lines ----------------------------------------------------------------------------
 
     def draw(self, width: int, height: int) -> list[Line]:
-        """The page as exactly `height` lines of `width` cells."""
+        """Draw the page as exactly `height` lines of `width` cells."""
         raise NotImplementedError
 
     # --- keys -----------------------------------------------------------------------------
@@ -98,10 +99,11 @@ class Page:
         """Move the cursor or scroll by this number of rows."""
 
     def enter(self) -> None:
-        """Go into what is under the cursor."""
+        """Open the item under the cursor."""
 
     def undo(self) -> bool:
-        """Undo a filter or the like before Escape leaves the page. False when there is none."""
+        """Handle Escape within the page, for example by clearing a filter. Return False if there is
+        nothing to undo, so that Escape leaves the page."""
         return False
 
     def click(self, x: int, y: int) -> None:
@@ -117,20 +119,21 @@ class Page:
         """The application calls this when the view has a new snapshot or new events."""
 
     def watched(self) -> Sequence[tuple[str, int]]:
-        """The partitions whose offsets the page shows, the most important first. An external
-        cluster is asked for them more often. Without any, those of the page below count."""
+        """Return the partitions whose offsets the page shows, the most important first. An external
+        cluster is polled for them more often. If there are none, those of the page below are
+        used."""
         return ()
 
     def fetch(self) -> Any:
         """Fetch data in the thread of this page, which may wait for servers."""
 
     def fetched(self, found: Any) -> None:
-        """Take over what `fetch` has returned, in the event loop."""
+        """Store the result of `fetch`. This runs in the event loop."""
 
     def failed(self, problem: str) -> None:
         """Show that `fetch` has raised an error of kcluster or of the operating system."""
         self.view.show_note(problem, "warn")
 
     def end_fetch(self) -> None:
-        """The page is covered by another one or gone. Called in the thread of `fetch`, to close
-        what it has opened; a later `fetch` opens it again."""
+        """Close what `fetch` has opened, because the page is covered or closed. This runs in the
+        thread of `fetch`, and a later `fetch` opens it again."""

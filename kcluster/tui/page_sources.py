@@ -17,7 +17,8 @@ if TYPE_CHECKING:
     from kcluster.client.admin import Admin
 
 READING_SHARE: Final = 20
-"""The journal is read for at most one part in this many of the time."""
+"""Limits the time spent reading the journal: after a read, the next one waits this many times as
+long as it took."""
 
 T = TypeVar("T")
 
@@ -26,7 +27,7 @@ class PageConnections:
     """The connections of a page. Each is opened at its first use, also after `close`."""
 
     def __init__(self, view: View, timeout_ms: int | None = None) -> None:
-        """`timeout_ms` is that of `admin`."""
+        """`timeout_ms` is the timeout of the admin client."""
         self._view, self._timeout_ms = view, timeout_ms
         self._admin: Admin | None = None
         self._processes: tuple[ControlClient, BusClient] | None = None

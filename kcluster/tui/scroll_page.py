@@ -27,7 +27,7 @@ class ScrollPage(Page):
         return self.name.lower()
 
     def text(self, width: int) -> Sequence[Line]:
-        """All lines, for this width."""
+        """Return all lines of the page's content, drawn for this width."""
         raise NotImplementedError
 
     def move(self, by: int) -> None:

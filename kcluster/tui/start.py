@@ -30,7 +30,7 @@ class Opening:
         is_ascii: bool = False,
         registry: RegistryClient | None = None,
     ) -> None:
-        """`watch` has been started."""
+        """Prepare the view. `watch` must have been started."""
         self._watch = watch
         symbols = ASCII if is_ascii else UNICODE
         self._view = View(watch.cluster, symbols, is_read_only, palette, watch.external, registry)
@@ -51,8 +51,8 @@ class Opening:
     def application(
         self, first: str = "Overview", *, is_drawn: bool = False, ending: TuiEnding | None = None
     ) -> Top:
-        """`first` is the name of the page that is shown first, and `is_drawn` says whether there is
-        a first picture."""
+        """Import and create the Textual application. `first` is the name of the page that is shown
+        first, and `is_drawn` says whether there is a first picture."""
         from kcluster.tui.app import Top  # noqa: PLC0415 - it imports Textual
 
         return Top(self._view, self._watch, first=first, is_drawn=is_drawn, ending=ending)

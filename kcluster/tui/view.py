@@ -37,7 +37,7 @@ EVENTS_MAX = 2_000
 DONE_MAX = 200
 PAST_STEP_MS = 1_000
 PAST_MAX = 6
-"""`View.past` has this number of snapshots, with this distance."""
+"""`View.past` keeps PAST_MAX snapshots, which are PAST_STEP_MS apart."""
 
 NOTE_MS = 6_000
 """How long a note replaces the list of keys in the last line."""
@@ -70,17 +70,17 @@ class Done(NamedTuple):
 
 
 class Companion(Protocol):
-    """A page that goes on while others are shown, such as the open lesson."""
+    """A page that stays active while others are shown, such as the open lesson."""
 
     def follow(self, update: Update) -> None:
-        """There is a new state of the cluster."""
+        """Handle a new state of the cluster."""
 
     def banner(self, width: int, *, is_x_taken: bool) -> list[Line]:
-        """Lines that stand above the keys on the other pages. `is_x_taken` says whether the page
-        that is shown uses the key x itself."""
+        """Draw the lines that other pages show above the list of keys. `is_x_taken` says whether
+        the page that is shown uses the key x itself."""
 
     def on_run(self) -> None:
-        """The key x, where the page that is shown does not use it."""
+        """Handle the key x, when the page that is shown does not use it."""
 
 
 @dataclass(slots=True)
@@ -193,7 +193,7 @@ class View:
         self._show(update.snapshot, update.events)
 
     def add_history(self, events: Iterable[ClusterEvent]) -> None:
-        """Take events from before the first update."""
+        """Add the events that happened before the first update."""
         for event in events:
             self.recent_events.append(event)
             self.outages.apply(event)
@@ -250,7 +250,8 @@ class View:
             self.traffic[broker.id].add_records(rate, snapshot.at_ms, is_running=is_up)
 
     def records_per_s(self, partition: PartitionStatus) -> float | None:
-        """The rate that the source of an external cluster has measured, or None."""
+        """Return the write rate that was measured for a partition of an external cluster, or
+        None."""
         external = self.snapshot.external if self.snapshot is not None else None
         if external is None or partition.leader in external.silent:
             return None

@@ -26,16 +26,17 @@ EVENTS_BEFORE = 500
 
 
 class WatchFeed(threading.Thread):
-    """Follows the cluster. What it finds is kept until the application takes it, so that it can
-    start before the application."""
+    """A thread that watches the cluster. It queues the updates until the application takes them, so
+    it can start before the application."""
 
     def __init__(self, name: str, interval_ms: int = 250, external: Target | None = None) -> None:
-        """Raises UsageError when the cluster cannot be reached. With `external`, the feed follows
-        that cluster at a pace that depends on its size, and `name` is only its title."""
+        """Create the thread. Raises UsageError when the cluster cannot be reached. With `external`,
+        the feed follows that cluster at a pace that depends on its size, and `name` is only its
+        title."""
         super().__init__(name="watch", daemon=True)
         self.external = external
         self.before: list[ClusterEvent] = []
-        """The last events of the journal. The first update goes on after them."""
+        """The last events of the journal. The first update continues after them."""
         self._watch: ExternalWatch | None = None
         if external is not None:
             from kcluster.observe.remote import watch as kafka  # noqa: PLC0415 - it imports the client
@@ -68,7 +69,8 @@ class WatchFeed(threading.Thread):
             self._follow_external(self._watch)
 
     def _follow_external(self, watched: ExternalWatch) -> None:
-        """One watch lasts through all failures, so that it reports what has changed meanwhile."""
+        """Poll an external cluster. The same watch is kept across failures, so that it reports what
+        has changed meanwhile."""
         with watched:
             while not self._stops.is_set():
                 try:

@@ -1,4 +1,4 @@
-"""ACLs and the codes of which Kafka's protocol makes them.
+"""Defines ACLs, and the codes for their parts in Kafka's protocol.
 
     Acl: (resource, pattern, name)          which topics, groups, ... it is about
          (principal, host)                  whom it is about
@@ -76,7 +76,7 @@ EVERYTHING: Final = "*"
 """The name of a literal pattern for all resources; also the host of an ACL for all hosts."""
 
 USER_PREFIX: Final = "User:"
-"""What stands before the name of a user in a principal."""
+"""The prefix of a user's name in a principal."""
 
 EVERYBODY: Final = "User:*"
 
@@ -105,7 +105,8 @@ OPERATIONS: Final[dict[Resource, tuple[Operation, ...]]] = {
 
 
 class Acl(msgspec.Struct, frozen=True, order=True):
-    """One rule. Two equal ones are the same."""
+    """An access rule, which allows or denies a principal an operation on a resource. ACLs with
+    equal fields are the same ACL."""
 
     resource: Resource
     pattern: Pattern
@@ -116,7 +117,7 @@ class Acl(msgspec.Struct, frozen=True, order=True):
     permission: Permission
 
     def __str__(self) -> str:
-        """In the words of `kafka-acls --list`."""
+        """Format the ACL in the words of `kafka-acls --list`."""
         return (
             f"(principal={self.principal}, host={self.host}, operation={self.operation.name},"
             f" permissionType={self.permission.name})"
@@ -135,7 +136,7 @@ class Acl(msgspec.Struct, frozen=True, order=True):
 
 
 def acl_in_response(resource: Any, entry: Any) -> Acl:
-    """The ACL whose fields are in these parts of a DescribeAcls or DeleteAcls response."""
+    """Build an ACL from the resource and the entry of a DescribeAcls or DeleteAcls response."""
     return Acl(
         Resource(resource.resource_type),
         Pattern(resource.pattern_type),
@@ -191,7 +192,8 @@ class AclFilter(msgspec.Struct, frozen=True):
 
 
 def acl_of(creation: AclCreation) -> Acl:
-    """Raises ValueError for a code that no ACL can have, such as ANY."""
+    """Convert an entry of a CreateAcls request to an ACL. Raise ValueError for a code that no ACL
+    can have, such as ANY."""
     acl = Acl(
         Resource(creation.resource_type),
         Pattern(creation.resource_pattern_type),
@@ -212,7 +214,8 @@ def acl_of(creation: AclCreation) -> Acl:
 
 
 def filter_of(asked: DescribeAclsRequest | DeleteAclsFilter) -> AclFilter:
-    """Raises ValueError for an unknown code."""
+    """Convert the filter of a DescribeAcls or DeleteAcls request to an `AclFilter`. Raise
+    ValueError for an unknown code."""
     return AclFilter(
         Resource(asked.resource_type_filter),
         Pattern(asked.pattern_type_filter),

@@ -58,7 +58,7 @@ def subject_of(certificate: bytes) -> str:
 
 
 def _part(content: bytes) -> str:
-    """A relative name, which mostly has one attribute."""
+    """Format one relative distinguished name, which usually has a single attribute."""
     return "+".join(_attribute(each.content) for each in _elements(content))
 
 
@@ -81,7 +81,8 @@ def _escaped(text: str) -> str:
 
 
 def _dotted(content: bytes) -> str:
-    """An object identifier. The first byte has two numbers (X.690, section 8.19)."""
+    """Format an object identifier in dotted notation. Its first byte holds two numbers (X.690,
+    section 8.19)."""
     numbers = []
     number = 0
     for byte in content:
@@ -94,7 +95,7 @@ def _dotted(content: bytes) -> str:
 
 
 def _elements(data: bytes) -> Iterator[_Element]:
-    """The elements that follow each other in DER."""
+    """Yield the consecutive DER elements in `data`."""
     position = 0
     while position < len(data):
         start = position

@@ -68,7 +68,7 @@ class Subscription(Struct):
     owned: list[model.TopicPartition]
     generation: int = -1
     user_data: bytes | None = None
-    """What the member's assignor tells that of the group's leader."""
+    """Data that the member's assignor sends to the assignor of the group's leader."""
 
 
 def encode_subscription(subscription: Subscription) -> bytes:
@@ -85,7 +85,8 @@ def encode_subscription(subscription: Subscription) -> bytes:
 
 
 def decode_subscription(data: bytes) -> Subscription:
-    """Raises RemoteProtocolError."""
+    """Decode the subscription in a member's JoinGroup metadata. Raise RemoteProtocolError if it is
+    malformed."""
     message = _decode(ConsumerProtocolSubscription, data)
     owned = [
         model.TopicPartition(each.topic, partition)
@@ -114,7 +115,8 @@ def encode_assignment(partitions: Iterable[model.TopicPartition]) -> bytes:
 
 
 def decode_assignment(data: bytes) -> list[model.TopicPartition]:
-    """Raises RemoteProtocolError."""
+    """Decode the partitions in a member's SyncGroup assignment. Raise RemoteProtocolError if it is
+    malformed."""
     if not data:
         return []
     message = _decode(ConsumerProtocolAssignment, data)

@@ -1,4 +1,5 @@
-"""Puts an error into the response to any request, for each thing that the request names.
+"""Builds the error response to any request, with the error for each topic, partition or group in
+it.
 
 Requests and responses of one API name the same things in lists of the same shape, so the functions
 here need no code for each API:
@@ -56,8 +57,8 @@ _ONLY_IN_PARTS: Final = frozenset({FETCH, METADATA, ADD_PARTITIONS_TO_TXN})
 def refusal(
     api_key: int, request: Message, error: int, why: str | None = None, version: int = HIGHEST
 ) -> Message:
-    """The response to a request that was not carried out. `why` is for responses that have room for
-    a message. `version` is that of the request; without it, the latest."""
+    """Build the response that fails a whole request with `error`. `why` is the error message, for
+    responses that have one. `version` is that of the request; without it, the latest."""
     response: Message = _error_response(APIS[api_key].response, request, error, why, version)
     if api_key in _ONLY_IN_PARTS:
         response.error_code = 0  # type: ignore[attr-defined]
@@ -65,8 +66,9 @@ def refusal(
 
 
 def _error_response(cls: Any, asked: Any, error: int, why: str | None, version: int) -> Any:
-    """An instance of a class of responses, about what `asked` names. `asked` is a part of the
-    request, or a plain value if the request has a list of names or numbers."""
+    """Build a response struct of class `cls` with the error for everything that `asked` names.
+    `asked` is a part of the request, or a plain value if the request has a list of names or
+    numbers."""
     response = cls()
     known = {}
     # Only elements of lists have the names of what they are about.
@@ -96,7 +98,8 @@ def _error_response(cls: Any, asked: Any, error: int, why: str | None, version: 
 
 
 def _named(cls: Any, asked: Any) -> list[Any]:
-    """What the request names in lists whose elements have responses of this class."""
+    """Return the entries in the request's lists that are answered by response structs of class
+    `cls`."""
     if not isinstance(asked, Struct):
         return []
     lists = [field for field in fields_of(type(asked)) if field.is_array]
@@ -122,8 +125,8 @@ def put_error(
     is_selected: IsSelected | None = None,
     partition: int | None = None,
 ) -> None:
-    """Replace the results in a response by an error: all of them, those of the topics that are
-    meant, or those of one partition of these topics."""
+    """Replace results in a response with an error: all of them, those of the selected topics, or
+    those of one partition of these topics."""
     if partition is None:
         _put(response, error, is_selected)
     else:
@@ -163,7 +166,7 @@ def topics_of(request: Struct) -> Iterator[Struct]:
 
 
 def partitions_in(topic: Struct, partition: int) -> list[Any]:
-    """What a topic of a request or a response has about the partition with this number."""
+    """Return the entries for this partition in a topic of a request or a response."""
     parts = getattr(topic, _partition_list(type(topic)), None) or ()
     return [part for part in parts if _number_of(part) == partition]
 
@@ -194,9 +197,9 @@ def has_topics(cls: type[Struct], *, with_partitions: bool = False) -> bool:
 def divide(
     request: Message, is_selected: IsSelected, partition: int | None = None
 ) -> tuple[Message, Message | None]:
-    """Two requests in place of one: for the topics that are meant, or one partition of them, and
-    for the rest. The second is None when there is no rest, or when the request names topics only
-    within other things."""
+    """Split a request in two: one for the selected topics, or one partition of them, and one for
+    the rest. The second is None if there is no rest, or if the request has topics only nested in
+    other entries."""
     selected, others = request, request
     has_others = False
     for field in fields_of(type(request)):
@@ -217,11 +220,11 @@ def divide(
 
 
 def split(named: S, path: str, is_selected: Callable[[Any], bool]) -> tuple[S, S]:
-    """Two copies of a struct. One list in the first copy has only the things that are meant, and in
-    the second one only the others.
+    """Split one list of a struct. Return two copies of the struct: the first has only the selected
+    entries in that list, and the second only the others.
 
     `path` is the name of the list. For lists within the elements of another one, it is
-    `groups.topics`, and then the first copy has only those groups in which something is meant. A
+    `groups.topics`, and then the first copy has only those groups in which something is selected. A
     list that is null stays so in the second copy."""
     name, _, inner = path.partition(".")
     selected, others = copy.copy(named), copy.copy(named)
@@ -240,14 +243,15 @@ def split(named: S, path: str, is_selected: Callable[[Any], bool]) -> tuple[S, S
 
 
 def things_in(named: Struct, path: str) -> list[Any]:
-    """The elements of the lists that `split` divides. A list that is null has none."""
+    """Return the entries of the list at `path`, which is written as for `split_entries`. A null
+    list has none."""
     name, _, inner = path.partition(".")
     things = getattr(named, name) or []
     return [each for thing in things for each in things_in(thing, inner)] if inner else things
 
 
 def join(response: Message, more: Message) -> None:
-    """Add the responses in `more` to those in `response`."""
+    """Append the results in `more` to those in `response`."""
     for field in fields_of(type(response)):
         if field.is_array and _has_error(field.type):
             responses = [*getattr(response, field.name), *getattr(more, field.name)]
@@ -255,8 +259,8 @@ def join(response: Message, more: Message) -> None:
 
 
 def join_partitions(response: Message, more: Message, is_selected: IsSelected) -> None:
-    """Like `join`, for the two halves of a request that `divide` has made. The topic that is meant
-    is in the result only once, because some clients keep only its last entry."""
+    """Merge the responses to the two halves that `split_request` has made. The selected topic
+    appears only once in the result, because some clients keep only its last entry."""
     topic = next(filter(is_selected, topics_of(response)), None)
     if topic is None:
         join(response, more)
@@ -267,7 +271,7 @@ def join_partitions(response: Message, more: Message, is_selected: IsSelected) -
 
 
 def places_in(request: Message) -> dict[str | bytes, int]:
-    """In which order a request names things, for `arrange`."""
+    """Return the position of each name and topic id in the request's lists, for `sort_results`."""
     places: dict[str | bytes, int] = {}
     for field in fields_of(type(request)):
         for place, thing in enumerate((field.is_array and getattr(request, field.name)) or ()):
@@ -277,8 +281,8 @@ def places_in(request: Message) -> dict[str | bytes, int]:
 
 
 def arrange(response: M, places: Mapping[str | bytes, int]) -> M:
-    """Put the responses in a response into the order in which the request names the things that
-    they are about."""
+    """Sort the results in a response into the order of the request's entries. `places` is the
+    result of `request_order`."""
 
     def place(result: Any) -> int:
         return min((places[key] for key in _keys(result) if key in places), default=len(places))
@@ -290,13 +294,13 @@ def arrange(response: M, places: Mapping[str | bytes, int]) -> M:
 
 
 def _keys(thing: Any) -> list[str | bytes]:
-    """The name of a thing, and its topic id, if it has them."""
+    """Return the name and the topic id of a list entry, as far as it has them."""
     return [key for key in (name_of(thing), getattr(thing, "topic_id", b"")) if key and any(key)]
 
 
 def name_of(thing: Any) -> str:
-    """The name of what a request or a response is about in one element of a list. It is empty for a
-    topic that only has an id."""
+    """Return the name of the topic, group or other resource in one list entry of a request or a
+    response. It is empty for a topic that has only an id."""
     if isinstance(thing, str):
         return thing
     for field in _NAMES:
@@ -308,8 +312,8 @@ def name_of(thing: Any) -> str:
 
 @functools.cache
 def _names(cls: Any) -> frozenset[str]:
-    """The fields that say what a struct is about. A response has none if it only says what became
-    of the thing at the same place in the request."""
+    """Return the fields that identify what a struct is about. A response struct has none if it is
+    matched with its request entry only by position."""
     names = frozenset(_SAME.get(name, name) for name in cls.__struct_fields__)
     return names - {"error_code", "error_message", "matching_acls"}
 

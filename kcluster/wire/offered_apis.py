@@ -70,7 +70,8 @@ def first_release(api: str, version: int) -> str:
 
 @functools.cache
 def offered_apis(release: Release | None) -> Mapping[int, Api]:
-    """The APIs by key, without the versions that later releases have added. None offers all."""
+    """Return the APIs that a release of Kafka offers, by key, without the versions that later
+    releases added. For None, return all."""
     if release is None:
         return APIS
     later = [added for since, added in _ADDED.items() if release < since]

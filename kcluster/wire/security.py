@@ -1,4 +1,4 @@
-"""How the brokers of a cluster recognise their clients, and whether they restrict them."""
+"""The security settings of a cluster: TLS, SASL authentication, and authorization with ACLs."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ ANONYMOUS: Final = "ANONYMOUS"
 
 
 class Security(msgspec.Struct, frozen=True):
-    """It is part of cluster.json, and of the arguments of each broker. Users and ACLs are part of
-    the cluster's metadata."""
+    """The security settings of a cluster. They are stored in cluster.json, and passed to each
+    broker as arguments. Users and ACLs are not among them: they are in the cluster's metadata."""
 
     has_tls: bool = False
     """Whether the Kafka port speaks TLS."""
@@ -24,14 +24,15 @@ class Security(msgspec.Struct, frozen=True):
 
     @property
     def protocol(self) -> str:
-        """That of the listeners, as in Kafka's `listener.security.protocol.map`."""
+        """The security protocol of the listeners, as in Kafka's
+        `listener.security.protocol.map`."""
         if self.mechanisms:
             return "SASL_SSL" if self.has_tls else "SASL_PLAINTEXT"
         return "SSL" if self.has_tls else "PLAINTEXT"
 
     @property
     def text(self) -> str:
-        """All of it for users; empty without any."""
+        """A summary of the settings for users, or "" if none is enabled."""
         parts = ["TLS"] if self.has_tls else []
         if self.mechanisms:
             parts.append(f"authentication with {' or '.join(self.mechanisms)}")

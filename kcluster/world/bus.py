@@ -19,7 +19,7 @@ of the bus must expect lost messages anyway.
 ZeroMQ's file descriptor is edge-triggered, and any call on the ROUTER may consume its signal, so
 `check` looks for more messages after a turn that has sent something with it. The sockets are called
 through `zmq.backend`, which takes 0.9 us for a frame, against 2 us through pyzmq's own classes.
-ZeroMQ's heartbeats are off: the supervisor detects ended processes by pidfd, and the controller
+ZeroMQ's heartbeats are off: the supervisor detects dead processes by pidfd, and the controller
 detects silent ones by its own heartbeats. The connections of a paused process have to stay open.
 """
 
@@ -160,7 +160,7 @@ class Bus:
         self.on_faults: Callable[[SetFaults], None] = lambda message: None
         """Called when the supervisor sends other faults for this process."""
         self._faults: BusFaults | None = None
-        """None while there are none."""
+        """The faults that affect messages; None while there are none."""
         self._loop = loop
         self._post: Callable[[Event], None] | None = None
         self._is_armed = False
@@ -217,7 +217,7 @@ class Bus:
 
     def peers_changed(self, processes: Sequence[ProcessState]) -> None:
         """Apply the complete list of processes. Nothing is sent any more to a process that has
-        ended or is not in the list."""
+        exited or is not in the list."""
         announced = {process.id: process for process in processes}
         for id, peer in self._peers.items():
             if id not in announced and id != SUPERVISOR:
@@ -352,7 +352,7 @@ class Bus:
             self._faults = None
 
     def _send_late(self, message: Outgoing) -> None:
-        """Send a message that a fault has held back, unless its receiver has ended."""
+        """Send a message that a fault has held back, unless its receiver has exited."""
         if not message[0].closed:
             self._send(*message, {})
             self.check()

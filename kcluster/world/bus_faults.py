@@ -1,4 +1,5 @@
-"""The faults of one process on the bus: which of them affect a message, and when it goes on."""
+"""Decides which faults affect a message that this process sends or receives on the bus, and drops
+or delays it."""
 
 from __future__ import annotations
 
@@ -28,7 +29,7 @@ class BusFaults:
         send: Callable[[Outgoing], None],
         receive: Callable[[Received], None],
     ) -> None:
-        """`send` and `receive` pass on what was late."""
+        """`send` and `receive` are the callbacks that pass on a message after its delay."""
         self._id = id
         self.outgoing = LinkFaults(loop, send)
         self.incoming = LinkFaults(loop, receive)
@@ -44,13 +45,14 @@ class BusFaults:
         self.incoming.set(lambda peer: requests)
 
     def sends(self, target: int, message: Outgoing) -> bool:
-        """Whether a fault affects the message, so that this object sends it, if at all."""
+        """Take over an outgoing message if a fault affects it, and return whether one does. This
+        object then sends or drops the message."""
         _, _, head, payload = message
         size = len(head) + sum(map(len, payload))
         return self.outgoing.takes(target, message, size)
 
     def receives(self, request: Received) -> bool:
-        """The same for a request of a client."""
+        """Take over a client's request if a fault affects it, and return whether one does."""
         return self.incoming.takes(request.source, request, sum(map(len, request.payload)))
 
 

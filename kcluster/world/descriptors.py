@@ -29,6 +29,7 @@ class Shares(NamedTuple):
 
 
 def shares(limit: int) -> Shares:
-    """Divide `limit` descriptors, the soft limit of the process."""
+    """Divide `limit` descriptors, the soft limit of the process, between log files and client
+    connections."""
     files = max(1, min(FILES_MAX, (limit - OWN) // 3))
     return Shares(files, max(CLIENTS_MIN, limit - OWN - files))

@@ -1,9 +1,9 @@
 """Carries out the disk operations of a process.
 
 **Open files.** A cache of limited size has the descriptors by path. A file may still be needed
-after its path has changed or its entry was removed, for example by a reply to a slow client or by
-an fsync in a thread. They keep the `OpenFile`, and the descriptor is closed with the last reference
-to it.
+after its path has changed or its entry was removed, for example by a response to a slow client or
+by an fsync in a thread. They keep the `OpenFile`, and the descriptor is closed with the last
+reference to it.
 
 **Durability.** Written bytes survive when the process is killed. Only `Sync` and a durable
 `Replace` survive a power failure. A new file name is durable only when its directory is synced,
@@ -240,7 +240,7 @@ class RealDisk:
             os.ftruncate(file.fd, size)
 
     def _own(self, path: str, file: OpenFile) -> OpenFile:
-        """The file, or a copy of it that takes its place when it has another link."""
+        """Return the file, after replacing it by a copy if it has another hard link."""
         found = os.fstat(file.fd)
         if found.st_nlink > 1:
             return self._copy(path, file, found.st_size)
@@ -364,7 +364,7 @@ class RealDisk:
         self._note(path)
 
     def _note(self, path: str) -> None:
-        """Note that this path exists, and with it the directories above it."""
+        """Record that this path exists, and with it the directories above it."""
         while directory := os.path.dirname(path):
             names = self._below.setdefault(directory, set())
             if path in names:
@@ -373,7 +373,6 @@ class RealDisk:
             path = directory
 
     def _known(self, path: str) -> Sequence[str]:
-        """All noted paths below `path`."""
         names = sorted(self._below.get(path, ()))
         return names + [below for name in names for below in self._known(name)]
 

@@ -37,18 +37,21 @@ class DiskFaults(msgspec.Struct, eq=False):
         return self._perform(operation)
 
     def before_sync(self, path: str) -> int:
-        """Returns the errno of the sync if it fails, otherwise 0."""
+        """Apply the faults to a sync that is about to begin. Returns its errno if it has to fail,
+        otherwise 0."""
         return _wait_or_fail([fault for fault in self._faults if fault.affects(path)])
 
     def _fill(self, append: Append) -> int:
-        """Write as a disk does that becomes full: the first part is in the file."""
+        """Write only the first half of an append and return ENOSPC, like a disk that becomes
+        full."""
         part = b"".join(append.buffers)[: append.size // 2]
         errno = self._perform(Append(append.path, append.position, append.owner, [part], len(part)))
         return errno or errnos.ENOSPC
 
 
 def _wait_or_fail(faults: Sequence[DiskFault]) -> int:
-    """Spend the time that an operation takes longer. Returns the errno with which it fails."""
+    """Sleep for the delay of these faults, and return the errno with which the operation fails, or
+    0."""
     if delay_ms := sum(fault.delay_ms for fault in faults):
         time.sleep(delay_ms / 1000)
     return next((int(getattr(errnos, fault.errno)) for fault in faults if fault.errno), 0)

@@ -26,7 +26,8 @@ EVENTS_MAX: Final = 256
 """How many ready sockets are looked at in one iteration."""
 
 CANCELLED_MAX: Final = 100
-"""So many cancelled timers may stay in the queue, and as many as there are others."""
+"""Cancelled timers are removed from the queue when there are more than this number, and they are
+more than half of it."""
 
 READABLE: Final = select.POLLIN
 WRITABLE: Final = select.POLLOUT
@@ -44,7 +45,8 @@ class Cancellable(Protocol):
 
 
 class Loop(Protocol):
-    """What sockets, files and timers need of a loop. Both loops have it."""
+    """The methods of an event loop that sockets, files and timers need. `EpollLoop` and asyncio's
+    loop both have them."""
 
     def time(self) -> float:
         """The time in seconds, of the monotonic clock."""
@@ -74,7 +76,7 @@ class Loop(Protocol):
 
 
 class ServerLoop(Loop, Protocol):
-    """What the main program of a server process needs in addition."""
+    """An event loop with the further methods that the main program of a server process needs."""
 
     def add_signal_handler(self, sig: int, callback: Callable[..., object]) -> None: ...
 
@@ -238,5 +240,6 @@ class EpollLoop:
 
 
 def new_loop() -> ServerLoop:
-    """The loop for a server process."""
+    """Create the event loop of a server process: `EpollLoop`, or asyncio's where there is no
+    epoll."""
     return EpollLoop() if hasattr(select, "epoll") else asyncio.new_event_loop()

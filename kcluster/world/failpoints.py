@@ -92,7 +92,8 @@ class Failpoints:
         self._perform = perform
 
     def perform(self, operation: DiskOperation) -> int:
-        """Takes the place of `RealDisk.perform`."""
+        """Carry out an operation like `RealDisk.perform`, and trigger the failpoints that apply to
+        it."""
         try:
             match operation:
                 case Append():
@@ -112,7 +113,8 @@ class Failpoints:
         return self._perform(operation)
 
     def before_sync(self, path: str) -> int:
-        """Returns the errno of the sync if it fails, otherwise 0."""
+        """Trigger the failpoints of a sync that is about to begin. Returns its errno if it has to
+        fail, otherwise 0."""
         is_metadata = path.startswith(METADATA)
         try:
             self._strike("metadata.before_fsync" if is_metadata else "log.fsync", path)
@@ -166,7 +168,7 @@ class Failpoints:
     def _strike(
         self, point: str, path: str, write_part: Callable[[int], None] | None = None
     ) -> None:
-        """Pass a point: carry out the rules that apply. Raises OSError if one of them is a
+        """Carry out the rules that apply at this failpoint. Raises OSError if one of them is a
         failure."""
         for rule in self._due(point, path):
             match rule.action:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 def carry_out(world: RealWorld, faults: Mapping[int, Fault]) -> None:
     """Replace the present faults of this process by `faults`. Those with a number that was there
-    before go on."""
+    before continue."""
     links = [fault for fault in faults.values() if isinstance(fault, LinkFault)]
     clients = [fault for fault in faults.values() if isinstance(fault, ClientFault)]
     if world.bus is not None:

@@ -82,7 +82,7 @@ class FaultyDisk(RealDisk):
         return super()._create(path, flags)
 
     def _own(self, path: str, file: OpenFile) -> OpenFile:
-        """This is called before the first append to a file that existed already."""
+        """Record the synced size of a file that existed already, before the first append to it."""
         file = super()._own(path, file)
         self._synced_sizes.lower(path, _size(file))
         return file

@@ -40,7 +40,8 @@ class LinkCounts(msgspec.Struct):
 
 
 class _Link(Generic[T]):
-    """The way to or from one other process or client."""
+    """The faults and the delayed messages of the connection to or from one other process or
+    client."""
 
     def __init__(self, faults: Sequence[MessageFault]) -> None:
         self.faults = faults
@@ -54,7 +55,7 @@ class _Link(Generic[T]):
 
 class LinkFaults(Generic[T]):
     def __init__(self, loop: Loop, pass_on: Callable[[T], None]) -> None:
-        """`pass_on` sends or receives a message."""
+        """`pass_on` is the callback that sends or receives a message when it is due."""
         self.counts = LinkCounts()
         self._loop = loop
         self._pass_on = pass_on
@@ -142,7 +143,7 @@ class LinkFaults(Generic[T]):
         self._release(link, self._loop.time())
 
     def _release(self, link: _Link[T], until: float) -> None:
-        """Pass on what is due."""
+        """Pass on the delayed messages that are due by `until`, or drop them if the link is cut."""
         is_cut = any(fault.loses and fault.share == 1 for fault in link.faults)
         while link.queue and link.queue[0][0] <= until:
             _, _, size, message = heapq.heappop(link.queue)

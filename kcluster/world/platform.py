@@ -45,7 +45,7 @@ MAPPED_BYTES = 4 << 20
 """Larger pieces of memory are returned to the system as soon as they are freed."""
 
 SYSCTL = "/usr/sbin/sysctl"
-"""Its place on macOS. The PATH of a program need not contain it."""
+"""The path of `sysctl` on macOS. The PATH of a program need not contain it."""
 
 COPIED_BYTES = 16 << 20
 """How much of a file is copied with one system call, or read at a time without it."""
@@ -65,17 +65,17 @@ _M_MMAP_THRESHOLD = -3
 
 
 def become_subreaper() -> bool:
-    """Make this process the parent of its descendants whose own parent has ended. Returns False
+    """Make this process the parent of its descendants whose own parent has exited. Returns False
     when the system cannot do that."""
     return _prctl(_PR_SET_CHILD_SUBREAPER, 1)
 
 
 def die_with_parent(parent: int, number: int = signal.SIGKILL) -> bool:
-    """Let the kernel send this process a signal when its parent `parent` ends. By default, that
+    """Let the kernel send this process a signal when its parent `parent` exits. By default, that
     kills the process, even a stopped one.
 
     Call it when `parent` is already the parent of this process. Returns False when the kernel
-    cannot do that, or when `parent` has ended already. The caller then exits."""
+    cannot do that, or when `parent` has exited already. The caller then exits."""
     if not _prctl(_PR_SET_PDEATHSIG, number):
         return False
     # The parent may have ended before the request took effect.
@@ -92,8 +92,8 @@ def _prctl(option: int, value: int) -> bool:
 
 
 def may_fork() -> bool:
-    """Whether a forked child of this process can go on without an exec. On macOS, it may crash when
-    this process has ever had a second thread (objc-os.mm of Apple's objc4)."""
+    """Whether a forked child of this process can continue without an exec. On macOS, it may crash
+    when this process has ever had a second thread (objc-os.mm of Apple's objc4)."""
     import ctypes  # noqa: PLC0415  (see `_prctl`)
 
     is_threaded = getattr(ctypes.CDLL(None), "pthread_is_threaded_np", None)
@@ -156,7 +156,7 @@ def in_slices(work_s: float, rest_s: float, longest_s: float) -> Iterator[None]:
     try:
         yield
     finally:
-        # Ignore the signal first, because `rest` may be setting the timer again right now.
+        # Ignore the signal first, because `sleep_briefly` may be setting the timer again right now.
         signal.signal(signal.SIGALRM, signal.SIG_IGN)
         signal.setitimer(signal.ITIMER_REAL, 0)
 

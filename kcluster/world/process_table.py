@@ -1,4 +1,4 @@
-"""Looks at other processes of this machine, by their ids.
+"""Inspects other processes of this machine, by their ids.
 
 The functions use features of Linux, each with a fallback for other systems. With `portable=True`,
 the fallback is used on Linux as well. Tests use this.
@@ -21,11 +21,11 @@ if TYPE_CHECKING:  # most commands need neither, and the import is slow
     from asyncio import AbstractEventLoop, TimerHandle
 
 POLL_S = 0.01
-"""How often the fallback of `PidWatch` checks whether a process has ended."""
+"""How often the fallback of `PidWatch` checks whether a process has exited."""
 
 
 class PidWatch:
-    """Calls `on_exit(pid, status)` once, when a process has ended.
+    """Calls `on_exit(pid, status)` once, when a process has exited.
 
     `status` is that of `waitpid`, or -1 when the process is not a child of this one. The exit
     status of a child is collected, so the caller must not wait for it."""
@@ -42,7 +42,7 @@ class PidWatch:
         self._loop = loop
         self._on_exit: Callable[[int, int], None] | None = on_exit
         self._fd = -1
-        """It can be read when the process has ended."""
+        """The pidfd or kqueue descriptor, which becomes readable when the process has exited."""
         self._queue: Any = None
         """The kqueue whose descriptor that is; None for a pidfd."""
         self._poll: TimerHandle | None = None
@@ -64,7 +64,7 @@ class PidWatch:
             self._poll = loop.call_later(POLL_S, self._look)
 
     def close(self) -> None:
-        """Stop watching. The caller must wait for a child that ends later."""
+        """Stop watching. The caller must wait for a child that exits later."""
         self._on_exit = None
         if self._fd >= 0:
             self._loop.remove_reader(self._fd)
@@ -102,8 +102,8 @@ class PidWatch:
 
 
 def _queue_of_exit(pid: int) -> Any:
-    """A kqueue that gets an event when the process ends (kqueue(2) of macOS and the BSDs). Raises
-    ProcessLookupError when it has ended."""
+    """Create a kqueue that gets an event when the process exits (kqueue(2) of macOS and the BSDs).
+    Raises ProcessLookupError when it has exited already."""
     kernel: Any = select  # its types know these names on such systems only
     queue = kernel.kqueue()
     exit_event = kernel.kevent(
@@ -148,8 +148,8 @@ def is_stopped(pid: int, *, portable: bool = False) -> bool:
 
 
 def await_stopped(pid: int) -> None:
-    """Wait until all threads of a process that has received SIGSTOP stand still, or it has
-    ended."""
+    """Wait until all threads of a process that has received SIGSTOP are stopped, or until it has
+    exited."""
     if hasattr(os, "waitid"):  # macOS lacks it before Python 3.13
         with contextlib.suppress(ChildProcessError):
             os.waitid(os.P_PID, pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
@@ -159,7 +159,7 @@ def await_stopped(pid: int) -> None:
 
 
 def rss_bytes(pid: int, *, portable: bool = False) -> int:
-    """The resident memory of a process, or 0 when it has ended."""
+    """The resident memory of a process, or 0 when it has exited."""
     if not portable:
         try:
             pages = Path(f"/proc/{pid}/statm").read_text("ascii").split()[1]
@@ -176,7 +176,7 @@ def rss_bytes(pid: int, *, portable: bool = False) -> int:
 
 
 def cpu_ms(pid: int, *, portable: bool = False) -> int:
-    """The user and system time that a process has used, or 0 when it has ended."""
+    """The user and system time that a process has used, or 0 when it has exited."""
     if not portable:
         try:
             # The process name in parentheses may contain spaces.
@@ -197,7 +197,7 @@ def cpu_ms(pid: int, *, portable: bool = False) -> int:
 
 def has_open(pid: int, path: str | Path, *, portable: bool = False) -> bool:
     """Whether the process has the file open. For a directory, this works only on Linux. Returns
-    False when the process has ended, or belongs to another user."""
+    False when the process has exited, or belongs to another user."""
     if not portable:
         with contextlib.suppress(OSError):
             wanted = os.stat(path)  # noqa: PTH116

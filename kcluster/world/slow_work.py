@@ -19,7 +19,8 @@ class Work(Protocol):
 
 
 class SlowWork:
-    """One thread, so that such work takes at most one processor."""
+    """Runs slow work of a state machine outside its event loop. It has one thread, so that such
+    work takes at most one processor."""
 
     def __init__(self, loop: Loop, post: Callable[[Event], None]) -> None:
         """`post` passes an event to the state machine."""
@@ -28,7 +29,7 @@ class SlowWork:
         self._thread = ThreadPoolExecutor(1, "slow-work")
 
     def begin(self, event: Any) -> None:
-        """Run this `Work`, and then post it."""
+        """Run this `BackgroundWork` in the thread, and then post it to the state machine."""
         self._thread.submit(self._run, event)
 
     def _run(self, event: Any) -> None:

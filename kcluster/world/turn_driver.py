@@ -35,10 +35,10 @@ from kcluster.core.turn import (
 from kcluster.world.epoll_loop import Cancellable, Loop
 
 EXIT_BUG = 70
-"""Exit status of a process that ended because of a bug (EX_SOFTWARE in sysexits.h)."""
+"""Exit status of a process that exited because of a bug (EX_SOFTWARE in sysexits.h)."""
 
 TICKS_PER_GAP = 2
-"""How often an idle loop notes the time within `stood_still_ms`. A turn does it as well."""
+"""How often an idle loop records the time within `stood_still_ms`. A turn does it as well."""
 
 
 class Sources(World, Protocol):
@@ -50,7 +50,7 @@ class Sources(World, Protocol):
 
 
 def exit_on_bug(error: BaseException) -> None:
-    """Print the traceback and end the process, so that clients never see an incomplete state."""
+    """Print the traceback and exit the process, so that clients never see an incomplete state."""
     traceback.print_exception(error, file=sys.stderr)
     sys.stderr.flush()
     os._exit(EXIT_BUG)

@@ -20,7 +20,7 @@ from kcluster.world.turn_driver import Timers
 class RealWorld:
     """Carries out the turns of a state machine in a real process.
 
-    It implements `World` for `run_turn`, `Files` for the state machine, and `Sources` for the
+    It implements `World` for `run_turn`, `Files` for the state machine, and `EventSource` for the
     driver."""
 
     def __init__(

@@ -1,4 +1,4 @@
-"""`kcluster acl ...`: say what users may do, with the words of `kafka-acls`."""
+"""`kcluster acl ...`: manage and explain ACLs, with the options of `kafka-acls`."""
 
 from __future__ import annotations
 
@@ -132,7 +132,7 @@ def add(
     allow_host: AllowedHosts = None,
     deny_host: DeniedHosts = None,
 ) -> None:
-    """Allow users to do something, or deny it.
+    """Add ACLs that allow or deny operations to users.
 
     Kafka matches an IPv6 host only in Java's notation, such as 0:0:0:0:0:0:0:1. In kcluster, an
     allow also matches as ::1, and a deny in every notation. The command warns of a host that Kafka
@@ -165,7 +165,8 @@ def _create(admin: Admin, rules: Sequence[Acl], at: str) -> None:
     errors = admin.do(try_create_acls(rules))
     for rule in rules:
         if error := errors.get(rule):
-            # A cluster with the most ACLs responds with the same code as for an invalid ACL.
+            # A cluster that has reached its limit of ACLs responds with the same code as for an
+            # invalid ACL.
             is_invalid = error.code is ErrorCode.INVALID_REQUEST
             is_full = is_invalid and len(admin.describe_acls()) >= LIMITS.acls
             hint = f"kcluster acl rm --topic NAME{at}" if is_full else f"kcluster acl ls{at}"
@@ -310,8 +311,8 @@ def why(
 
 
 def _authorizer(admin: Admin) -> Authorizer:
-    """An authorizer with the settings of a broker, or with their defaults if this user may not read
-    them."""
+    """Return an authorizer with the settings of a broker, or with their defaults if this user may
+    not read them."""
     values = {}
     try:
         values = {each.name: each.value for each in admin.configs(str(admin.ids()[0]), "broker")}
@@ -334,7 +335,7 @@ def _reason(verdict: Verdict, client: Client) -> str:
 
 
 def _sentence(acl: Acl) -> str:
-    """`User:alice may read topic orders`."""
+    """Return the ACL as a sentence, such as `User:alice may read topic orders`."""
     who = "everybody" if acl.principal == EVERYBODY else acl.principal
     may = "may" if acl.permission == Permission.ALLOW else "may not"
     what = "do anything with" if acl.operation == Operation.ALL else word(acl.operation)

@@ -45,7 +45,7 @@ class Chosen(msgspec.Struct):
     is_cluster: bool = False
     pattern: Pattern = Pattern.LITERAL
     allowed: Sequence[str] = ()
-    """Principals."""
+    """The principals of --allow-principal."""
     denied: Sequence[str] = ()
     allowed_hosts: Sequence[str] = ()
     denied_hosts: Sequence[str] = ()
@@ -65,11 +65,12 @@ class Chosen(msgspec.Struct):
 
     @property
     def wanted(self) -> list[Operation]:
-        """The operations. Several can be in one text, separated by commas."""
+        """The operations of --operation. One string can have several, separated by commas."""
         return [operation_of(each) for text in self.operations for each in text.split(",")]
 
     def parties(self, any_host: Host) -> list[tuple[str, str | Host, Permission]]:
-        """Each principal with a host and a permission. `any_host` is used if no host is named."""
+        """Return all triples of principal, host and permission. `any_host` is used if no host is
+        named."""
         sides = (
             (self.allowed, self.allowed_hosts, Permission.ALLOW),
             (self.denied, self.denied_hosts, Permission.DENY),
@@ -83,7 +84,7 @@ class Chosen(msgspec.Struct):
 
 
 def rules(chosen: Chosen) -> list[Acl]:
-    """The ACLs that `add` creates. Raises UsageError when the options do not say enough."""
+    """Return the ACLs that `acl add` creates. Raises UsageError if required options are missing."""
     operations = chosen.wanted or [Operation.ALL]
     if not chosen.resources:
         raise _problem(
@@ -102,7 +103,7 @@ def rules(chosen: Chosen) -> list[Acl]:
 
 
 def producer_rules(chosen: Chosen, *, is_idempotent: bool) -> list[Acl]:
-    """What a producer needs, as `kafka-acls --producer` gives it."""
+    """Return the ACLs that a producer needs, as `kafka-acls --producer` creates them."""
     if not chosen.topics:
         raise _problem("--producer needs a topic", "--topic is missing")
     found = []
@@ -119,7 +120,7 @@ def producer_rules(chosen: Chosen, *, is_idempotent: bool) -> list[Acl]:
 
 
 def consumer_rules(chosen: Chosen) -> list[Acl]:
-    """What a consumer needs, as `kafka-acls --consumer` gives it."""
+    """Return the ACLs that a consumer needs, as `kafka-acls --consumer` creates them."""
     if not chosen.topics or not chosen.groups:
         missing = "--group" if chosen.topics else "--topic"
         raise _problem("--consumer needs a topic and a group", f"{missing} is missing", CONSUMER)
@@ -151,7 +152,7 @@ def _product(
 
 
 def _check_topics_and_hosts(chosen: Chosen) -> None:
-    """Refuse topics and hosts that no request can have."""
+    """Raise UsageError for topic names and hosts that could never match a request."""
     for name in chosen.topics:
         is_prefix = chosen.pattern == Pattern.PREFIXED
         whole = name.strip() + "x" * is_prefix
@@ -173,7 +174,7 @@ def _check_topics_and_hosts(chosen: Chosen) -> None:
 
 
 def address(text: str, option: str) -> str:
-    """This IP address as Python writes it. Raises UsageError if it is none."""
+    """Return the IP address in Python's notation. Raises UsageError if `text` is not one."""
     try:
         return str(ipaddress.ip_address(text.strip()))
     except ValueError:
@@ -185,7 +186,7 @@ def address(text: str, option: str) -> str:
 
 
 def host_warnings(rules: Iterable[Acl]) -> list[str]:
-    """Sentences about the hosts of these ACLs that Kafka would never match."""
+    """Return a warning for each host in these ACLs that Kafka would never match."""
     return [
         f"in Apache Kafka, an ACL for the host {host} never applies: write {java_address(host)}"
         for host in dict.fromkeys(rule.host for rule in rules)
@@ -194,7 +195,7 @@ def host_warnings(rules: Iterable[Acl]) -> list[str]:
 
 
 def filters(chosen: Chosen) -> list[AclFilter]:
-    """Filters for the ACLs that the options describe. What is not given may have any value."""
+    """Return filters for the ACLs that the options describe. A missing option matches any value."""
     resources: list[tuple[Resource, Pattern, str | None]] = [*chosen.resources]
     parties: list[tuple[str | None, str | None, Permission]] = [*chosen.parties(None)]
     return [
@@ -208,7 +209,7 @@ def filters(chosen: Chosen) -> list[AclFilter]:
 
 
 def principal(text: str) -> str:
-    """`User:alice` for `User:alice`, `user:alice` and `alice`."""
+    """Return `User:alice` for `User:alice`, `user:alice` and `alice`."""
     name = text.strip()
     if name[: len(USER_PREFIX)].lower() == USER_PREFIX.lower():
         name = name[len(USER_PREFIX) :].strip()
@@ -225,7 +226,8 @@ def operation_of(text: str) -> Operation:
 
 
 def resource_of(text: str) -> tuple[Resource, str]:
-    """The resource that `orders`, `group:billing` or `cluster` stands for."""
+    """Return the resource type and name for a string such as `orders`, `group:billing` or
+    `cluster`."""
     kind, colon, name = text.strip().partition(":")
     if not colon:
         is_cluster = kind.lower() == "cluster"
@@ -239,7 +241,7 @@ def resource_of(text: str) -> tuple[Resource, str]:
 
 
 def word(code: IntEnum) -> str:
-    """`describe-configs` for DESCRIBE_CONFIGS."""
+    """Return an enum member as options spell it: `describe-configs` for DESCRIBE_CONFIGS."""
     return code.name.lower().replace("_", "-")
 
 

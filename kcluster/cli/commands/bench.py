@@ -153,7 +153,7 @@ def compare(
 
 
 def _target(text: str) -> Target:
-    """The cluster with this name, or at this address."""
+    """Return the cluster with this name, or at this address."""
     if ":" in text:
         return _at(text)
     if (saved := connection_options.saved_target(text)) is not None:

@@ -34,7 +34,7 @@ Timeout = Annotated[str, shared("--timeout TIME", "Longest time to wait.")]
 def selected(
     control: ControlClient, ids: list[str] | None, *, coordinator: bool = False
 ) -> list[int]:
-    """The ids of the processes that the command line names."""
+    """Return the ids of the processes that the command line names."""
     return process_ids(ids, brokers(control)) + ([COORDINATOR] if coordinator else [])
 
 

@@ -29,7 +29,7 @@ must not accept it, let them show another one. That holds for new connections, u
 
 @app.command()
 def expired(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
-    """Let brokers show a certificate that has expired.
+    """Make brokers present a certificate that has expired.
 
     \b
     kcluster cert expired
@@ -39,7 +39,7 @@ def expired(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
 
 @app.command()
 def wrong_host(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
-    """Let brokers show a certificate for another host.
+    """Make brokers present a certificate for another host.
 
     \b
     kcluster cert wrong-host
@@ -49,7 +49,7 @@ def wrong_host(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
 
 @app.command()
 def other_ca(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
-    """Let brokers show a certificate of an unknown CA.
+    """Make brokers present a certificate of an unknown CA.
 
     \b
     kcluster cert other-ca
@@ -59,7 +59,7 @@ def other_ca(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
 
 @app.command()
 def good(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
-    """Let brokers show a certificate that clients accept.
+    """Make brokers present a certificate that clients accept.
 
     \b
     kcluster cert good

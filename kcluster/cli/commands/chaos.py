@@ -1,4 +1,4 @@
-"""`kcluster chaos ...`: break a cluster by a scenario, and say what was lost and why."""
+"""`kcluster chaos ...`: inject the faults of a scenario, and report what was lost and why."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ def report(
     duplicated, reordered or different between replicas, and why. The exit code is 0 whatever the
     verdict says. The HTML page has a timeline, and needs no other file.
 
-    JUnit XML has a failure if the run ended with exit code 11, the program failed or too few faults
-    struck, and an error if not everything could be checked. In JSON, the verdict is ok, violated (a
-    guarantee does not hold), lost (as acks=1 allows), incomplete (not everything could be checked)
-    or untested (fewer faults struck than --min-faults).
+    JUnit XML has a failure if the run exited with code 11, the program failed or too few faults
+    were triggered, and an error if not everything could be checked. In JSON, the verdict is ok,
+    violated (a guarantee does not hold), lost (as acks=1 allows), incomplete (not everything could
+    be checked) or untested (fewer faults were triggered than --min-faults).
 
     \b
     kcluster chaos report -o html > verdict.html

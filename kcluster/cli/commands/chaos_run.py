@@ -1,4 +1,4 @@
-"""`kcluster chaos run`: break a cluster by a scenario, while a load or a program uses it."""
+"""`kcluster chaos run`: inject a scenario's faults while a load or a program uses the cluster."""
 
 from __future__ import annotations
 
@@ -47,11 +47,11 @@ def run(
 
     Meanwhile, a load writes and reads checked records in a topic of its own, as kcluster load does.
     So does your program, if you name one: it finds the cluster in KAFKA_BOOTSTRAP_SERVERS. The run
-    ends when the program does. The verdict says first how many faults struck until then. Its counts
-    are those of the load: kcluster test-app judges the records of a program. Here, the program only
-    gets warnings, such as for acks=1, which do not change the exit code. They cover producers that
-    use TCP and begin to write during the run, and the keys of about the first 50,000 records of
-    each topic. JSON has them as program_warnings.
+    ends when the program does. The verdict says first how many faults were triggered until then.
+    Its counts are those of the load: kcluster test-app judges the records of a program. Here, the
+    program only gets warnings, such as for acks=1, which do not change the exit code. They cover
+    producers that use TCP and begin to write during the run, and the keys of about the first 50,000
+    records of each topic. JSON has them as program_warnings.
 
     A new cluster gets the brokers, topics, records and schemas of ./kcluster.toml, but not its
     users, ACLs and quotas.
@@ -60,16 +60,16 @@ def run(
     SIGKILL 10 s later. Its exit code then does not count.
 
     Each process that is killed, stopped, restarted or paused counts as one fault, as does each
-    move of the clock and each injected fault, even if no request meets it. Commands from other
+    move of the clock and each injected fault, even if no request triggers it. Commands from other
     terminals count, too. Repairs and refused steps do not. A step takes effect a little after its
     time in the scenario, because its command has to start. After a silent kill, the interval of its
     step counts from the fencing of the broker.
 
     The exit code is 11 if a promise was broken or an acknowledged record is missing, also where
     --acks 1 allows that. Otherwise it is that of the program, or 10 if that is 0 and not everything
-    could be checked, fewer than --min-faults struck, a step names what does not exist, or all steps
-    that ran have failed. The verdict always names the exit code of the program. With -o json, junit
-    or html, the output of the program goes to standard error.
+    could be checked, fewer than --min-faults were triggered, a step names what does not exist, or
+    all steps that ran have failed. The verdict always names the exit code of the program. With -o
+    json, junit or html, the output of the program goes to standard error.
 
     \b
     kcluster chaos run kill-leader

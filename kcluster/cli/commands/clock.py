@@ -42,7 +42,7 @@ def advance(
     timeout: str = option("--timeout TIME", "Longest time to wait for what is due.", "30s"),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
-    """Move the clock forward, and list what was due and has happened.
+    """Move the clock forward, and list what has expired as a result.
 
     Old segments are deleted, logs are compacted, offsets and groups expire, and transactions that
     are open for too long are aborted. Clients keep the real time, and stay connected. The clock
@@ -78,7 +78,8 @@ def advance(
 
 
 def _happened(events: Iterable[ClusterEvent]) -> list[tuple[str, str, str]]:
-    """(topic, group or transaction, its name, what happened to it) for what time has caused."""
+    """Return a row for each effect of moving the clock: the kind (topic, group or transaction), the
+    name, and what happened."""
     from kcluster.core import traces as t
     from kcluster.observe.event_traces import trace_of
 

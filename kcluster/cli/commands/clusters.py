@@ -85,7 +85,7 @@ def end(name: str, timeout_ms: int = 30_000, *, is_forced: bool = False) -> None
     """Stop a cluster. When this returns, the cluster can be started again.
 
     `is_forced` kills the server processes at once. This also works when the supervisor does not
-    respond, or has ended before its servers.
+    respond, or has exited before its servers.
     """
     directory = locate(name)
     pid = holder(directory)
@@ -190,7 +190,7 @@ def forget(
 
 @app.command()
 def ls(output_format: OutputFormat = Format.TABLE) -> None:
-    """List your clusters, and the saved names of others.
+    """List your clusters, and the remote clusters that you have saved.
 
     \b
     kcluster ls -o json

@@ -86,8 +86,8 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
 
 
 def _check_project() -> bool:
-    """Make the checks of a reset, and return whether the file describes something. The number of
-    brokers is a guess unless the cluster exists or the file has that number."""
+    """Validate kcluster.toml as a reset would, and return whether it describes any cluster content.
+    The number of brokers is a guess unless the cluster exists or the file has that number."""
     from kcluster.cluster.description import Description
 
     options = defaults.in_file(defaults.PROJECT_FILE, "up")
@@ -139,15 +139,15 @@ def export(
     bootstrap: Bootstrap = None,
     registry: RegistryUrl = None,
 ) -> int:
-    """Print the tables of kcluster.toml for a cluster.
+    """Describe a cluster in the format of kcluster.toml.
 
-    They have its topics with the settings that were set for them, the names of its SCRAM users, its
-    ACLs and quotas, and the latest schema of each subject with its references. They have no
-    passwords, records or compatibility levels. What the file cannot express, such as a refused
+    The tables have its topics with the settings that were set for them, the names of its SCRAM
+    users, its ACLs and quotas, and the latest schema of each subject with its references. They have
+    no passwords, records or compatibility levels. What the file cannot express, such as a refused
     setting, becomes a comment.
 
     The cluster can be any Kafka. The exit code is 10 if it has refused to reveal one of these.
-    Kafka hides the topics that a user may not describe, so they are missing without a word.
+    Kafka hides the topics that a user may not describe, so they are missing without a warning.
 
     \b
     kcluster config export
@@ -186,8 +186,8 @@ def _values() -> Iterator[Value]:
 
 
 def _environment(root: Any) -> Iterator[tuple[str, str]]:
-    """The options that environment variables set, as pairs (key in a config file, variable). An
-    option with several names has a pair for each."""
+    """Yield the options that environment variables set, as pairs (key in a config file, variable).
+    An option with several names has a pair for each."""
     for path, command in parameters.commands_in(root):
         for key, option in defaults.options_by_key(command).items():
             if os.environ.get(option.envvar or ""):

@@ -250,7 +250,7 @@ def consume(
 def _line_format(
     fields: Template | None, decoder: Decoder | None, *, is_json: bool
 ) -> Callable[[ConsumerRecord], bytes]:
-    """The function that makes the output for a record. `fields` are those of -f."""
+    """Return the function that formats a record for output. `fields` is the template of -f."""
     is_terminal = sys.stdout.isatty()
     if fields is not None:
         if not is_terminal:
@@ -271,8 +271,8 @@ def _value_line(consumed: ConsumerRecord) -> bytes:
 
 
 def _check_mask(mask: Path | None, strict: bool | None, given: Sequence[object]) -> None:
-    """Raise UsageError for options that do not fit. `given` has the values of the options in
-    `_NOT_WITH_MASK`, or None."""
+    """Raise UsageError for options that conflict with --mask or need it. `given` has the values of
+    the options in `_NOT_WITH_MASK`, or None."""
     if strict and mask is None:
         raise InvalidInput("--strict needs --mask", "without rules, all records are unmasked")
     for (name, why), value in zip(_NOT_WITH_MASK.items(), given, strict=True):
@@ -281,7 +281,8 @@ def _check_mask(mask: Path | None, strict: bool | None, given: Sequence[object])
 
 
 def _check_grep(text: str | None, group: str | None, command: str, *, ignores_case: bool) -> None:
-    """Raise UsageError for options that make no search. `command` begins the hints."""
+    """Raise UsageError if --grep is empty, is combined with -g, or is missing for --ignore-case.
+    The hints begin with `command`."""
     if text == "" or (text is None and ignores_case):
         raise InvalidInput(
             "there is no text to search for",

@@ -86,7 +86,7 @@ def copy(
 
     It shows a plan, copies records, settings, schemas and the offsets of groups, and compares both
     sides. Without --from or --to, that side is the cluster of -c. After an interruption, the same
-    command goes on. The exit code is 11 if the sides differ, 1 if the plan has a refusal, and 130
+    command continues. The exit code is 11 if the sides differ, 1 if the plan has a refusal, and 130
     if Ctrl-C came before the copy had caught up.
 
     The internal topics are __*, *.internal, *-internal and _schemas. A new topic gets at most one
@@ -153,7 +153,7 @@ def copy(
 
 @contextmanager
 def _with_our_options() -> Iterator[None]:
-    """Replace hints about the options with which other commands authenticate."""
+    """In errors, replace hints about the usual connection options with those of `copy`."""
     try:
         yield
     except UsageError as error:
@@ -165,7 +165,8 @@ def _with_our_options() -> Iterator[None]:
 
 
 def _side(flag: str, name: str | None, file: str | None, url: str | None, cluster: str) -> Side:
-    """The cluster that the option `flag` and those that begin like it name."""
+    """Return the source or the target of a copy. `flag` is --from or --to; `file` and `url` are the
+    values of its -config and -registry options."""
     from kcluster.tools.copy.request import Side
 
     if name == "":

@@ -120,8 +120,8 @@ def _as_values(path: Path, kind: str, entries: Iterator[Entry]) -> dict[str, Any
 
 
 def _lines(entries: Iterator[Entry], flaws: list[Flaw], *, is_wide: bool) -> Iterator[str]:
-    """The lines to print, one entry at a time, because a file may have many. Damaged entries are
-    also added to `flaws`."""
+    """Yield the lines to print, one entry at a time, because a file may have many. Damaged entries
+    are also added to `flaws`."""
     from kcluster.observe.files.dump import Fact
     from kcluster.observe.files.dump_log import Batch, Flaw, Remark
 
@@ -187,7 +187,7 @@ def _record_line(record: dict[str, Any]) -> str:
 
 
 def _plain(value: Any) -> str:
-    """A value as text on one line, with control characters escaped."""
+    """Return a value as one line of text, with control characters escaped."""
     if isinstance(value, dict | list):
         value = msgspec.json.encode(value).decode()
     return "null" if value is None else printable(str(value))

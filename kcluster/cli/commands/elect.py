@@ -22,7 +22,7 @@ RESPONSE_MS = 2_000
 """How long after --timeout the response of the controller may arrive."""
 
 RESULTS = {None: "elected", ErrorCode.ELECTION_NOT_NEEDED.name: "not needed"}
-"""The results that are no failure, by the error of the election."""
+"""The text for each outcome that is not a failure, by the error name of the election."""
 
 
 @app.command(name="elect-leaders")

@@ -33,16 +33,16 @@ class EventFormat(enum.StrEnum):
 
 
 class Filter(NamedTuple):
-    """Which events to print."""
+    """The conditions that an event must meet to be printed."""
 
     types: frozenset[str]
-    """Empty for all types."""
+    """The event types to print; empty for all."""
     topic: str
-    """Empty for all topics."""
+    """The topic whose events are printed; empty for all."""
     partition: int
-    """-1 for all partitions."""
+    """The partition whose events are printed; -1 for all."""
     brokers: frozenset[int]
-    """Empty for all processes."""
+    """The ids of the processes whose events are printed; empty for all."""
     since_ms: int
     """Earliest wall time, in ms since 1970."""
 
@@ -123,7 +123,8 @@ def events(
 
 
 def _print_report(name: str) -> None:
-    """The log files of an ephemeral cluster are copied, because they end with it."""
+    """Print the report for a failed test. The log files of an ephemeral cluster are copied, because
+    they are deleted when it stops."""
     import tempfile
 
     from kcluster.cluster import Cluster
@@ -157,8 +158,8 @@ def _journal(directory: Path) -> Iterator[ClusterEvent]:
 
 
 def _note_loss(directory: Path, wanted: Filter, since_ms: int) -> None:
-    """Say so if the journal has lost events that may belong to the output, which goes back to the
-    wall time `since_ms`."""
+    """Print a note if the journal has lost events that may belong to the output, which goes back to
+    the wall time `since_ms`."""
     complete = first_after_loss(_journal(directory))
     if complete is None:
         return
@@ -174,7 +175,7 @@ def _note_loss(directory: Path, wanted: Filter, since_ms: int) -> None:
 
 
 def _new_events(cluster: str, last: int) -> Iterator[ClusterEvent]:
-    """Events after the one with the number `last`, as they happen."""
+    """Yield the events after the sequence number `last`, as they happen."""
     from kcluster.supervisor_client.find import connect
 
     with connect(cluster) as control:

@@ -1,4 +1,4 @@
-"""`kcluster fault ...`: break a part of the cluster that keeps running otherwise."""
+"""`kcluster fault ...`: inject network, request and disk faults into a running cluster."""
 
 from __future__ import annotations
 
@@ -52,8 +52,8 @@ ForTime = Annotated[str | None, shared("--for TIME", "End the fault after this t
 def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE) -> None:
     """List the active faults.
 
-    STRUCK says how many requests have met a request fault. A late request counts from the start of
-    its delay.
+    STRUCK says how many requests have triggered a request fault. A late request counts from the
+    start of its delay.
 
     \b
     kcluster fault ls
@@ -89,7 +89,7 @@ def wait(
     timeout: str = option("--timeout TIME", "Give up after this time.", default="30s"),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
-    """Wait until a request fault has struck, and name the clients.
+    """Wait until a request fault is triggered, and name the clients.
 
     The command fails at once when the fault has ended before that.
 
@@ -223,12 +223,12 @@ def request(
 
     An incremental fetch (KIP-227) counts as a request for all partitions of its session.
     FETCH_SESSION_ID_NOT_FOUND, which also drops the session, INVALID_FETCH_SESSION_EPOCH and
-    FETCH_SESSION_TOPIC_ID_ERROR strike only such fetches, and each as a whole. So they never strike
+    FETCH_SESSION_TOPIC_ID_ERROR affect only such fetches, and each as a whole. So they never affect
     a client that reads without sessions, such as kcluster's own.
 
     \b
     kcluster fault request --api Produce --topic orders --error NOT_LEADER_OR_FOLLOWER --times 3
-    kcluster fault request --api Produce --after --no-answer --times 1   # written, not confirmed
+    kcluster fault request --api Produce --after --no-answer --times 1   # written, not acknowledged
     kcluster fault request 2 --delay 500ms --share 10%
     """
     begun = _faults(cluster).request(
@@ -262,7 +262,7 @@ def disk(
     fault ends, such brokers are restarted. To lose unsynced data: kcluster kill-broker --power-loss
 
     On a full disk, the last write is cut short, and the restart removes that part. The coordinator
-    ends when it cannot write its metadata. A cluster with -X fault.injection.enable=false has no
+    exits when it cannot write its metadata. A cluster with -X fault.injection.enable=false has no
     faults of disks.
 
     \b

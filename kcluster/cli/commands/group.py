@@ -402,7 +402,8 @@ def reset(
 
 
 def _wanted(admin: Admin, texts: Sequence[str], at: str) -> list[TopicPartition]:
-    """The partitions that `--topic` names: TOPIC for all of its partitions, TOPIC:0,2 for some."""
+    """Return the partitions that `--topic` names: TOPIC for all of its partitions, TOPIC:0,2 for
+    some."""
     wanted: set[TopicPartition] = set()
     for text in texts:
         name, colon, indexes = text.partition(":")

@@ -1,4 +1,4 @@
-"""`kcluster heal` and `kcluster repair`: end faults, and bring back what they have cut off."""
+"""`kcluster heal` and `kcluster repair`: end faults, and resume or restart the affected brokers."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def heal(
     timeout: Timeout = "30s",
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
-    """End faults that `kcluster fault` has begun.
+    """End faults that `kcluster fault` has injected.
 
     Without a number, paused brokers are resumed, too, and brokers are restarted whose logs have
     failed. Brokers that were killed or stopped stay down; `kcluster repair` starts them too.
@@ -75,7 +75,7 @@ def repair(cluster: ClusterName = DEFAULT_CLUSTER, timeout: wait.Timeout = None)
 
 
 def _numbers(words: list[str]) -> list[int]:
-    """The numbers of the faults to heal; none for all."""
+    """Return the numbers of the faults to heal. An empty list means all faults."""
     texts = [text.strip().lower() for word in words for text in word.split(",")]
     if "all" in texts:
         return []

@@ -185,7 +185,7 @@ def kill_broker(
 
 
 def _compare_with_kafka(plan: KillPlan, session_ms: int) -> None:
-    """Say so when the failover is faster than that of Apache Kafka."""
+    """Print a note if the failover is faster than it would be in Apache Kafka."""
     if not session_ms and plan.until != "none":
         output.note("Apache Kafka needs about 10 s to notice a kill; see --silent, --like-kafka")
     elif plan.is_silent and session_ms < KAFKA_SESSION_MS:
@@ -216,7 +216,8 @@ def _printer(plan: KillPlan, *, has_summary: bool) -> Callable[[Timeline | Kille
 
 
 def _exit_code(result: KillResult, report: Report | None) -> int:
-    """Return the exit code of the run, or raise its error. Lost records count before all else."""
+    """Return the exit code of the run, or raise its error. Lost records take precedence over other
+    errors."""
     check_code = 0 if report is None else exit_code(report)
     if check_code == EXIT_CHECK_FAILED:
         if result.error is not None:
@@ -265,7 +266,7 @@ def _as_json(
 
 @contextlib.contextmanager
 def _until_interrupted(has_report: bool) -> Iterator[Callable[[], bool]]:
-    """A function that says whether Ctrl-C was pressed.
+    """Yield a function that says whether Ctrl-C was pressed.
 
     With `has_report`, Ctrl-C does not end the command at once, so that it can print its report.
     """
@@ -294,7 +295,8 @@ def _line(number: int, plan: KillPlan, timeline: Timeline) -> str:
 
 
 def line_of(step: Step) -> str:
-    """The line for one step: time since the signal, process, and what happened to it."""
+    """Return the line for one failover step: the time since the signal, the process, and the
+    event."""
     late = "   (its event was missed; this is the time of the next check)" if step.is_late else ""
     return f"{step.ms:>9,.1f} ms  {process_names([step.id]):<16} {_description(step)}{late}"
 

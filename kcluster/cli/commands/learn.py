@@ -1,4 +1,4 @@
-"""`kcluster learn`: the course, on the page Learn of the TUI."""
+"""`kcluster learn`: interactive lessons about Kafka, shown on the Learn page of the TUI."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ OWN_CLUSTER: Final = "learn"
 """The cluster that is started when there is none that the lessons can use."""
 
 BROKERS_MIN: Final = 3
-"""The lessons kill two brokers, and the third one goes on."""
+"""The minimum number of brokers: the lessons kill two, and a third has to keep running."""
 
 
 @app.command()
@@ -77,8 +77,8 @@ def learn(
 
 
 def _usable(cluster: str) -> str:
-    """This cluster if it has enough brokers, or else one for the course, which is started if it
-    does not run."""
+    """Return `cluster` if it has enough brokers. Otherwise return the name of the course's own
+    cluster, and start that if it is not running."""
     brokers = _brokers(cluster)
     if brokers >= BROKERS_MIN:
         return cluster
@@ -101,7 +101,7 @@ def _usable(cluster: str) -> str:
 
 
 def _brokers(cluster: str) -> int:
-    """The number of its brokers; 0 when it does not run."""
+    """Return the number of brokers in the cluster, or 0 if it is not running."""
     try:
         with connect(cluster) as control:
             return sum(state.id != COORDINATOR for state in control.states())

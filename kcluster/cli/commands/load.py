@@ -95,8 +95,8 @@ def load(
     acknowledged record is missing, also where --acks 1 allows that, or if records are duplicated or
     out of order although Kafka's guarantees exclude that. With --transactions, it is also 11 if a
     transaction is committed only in part, or if a record of an aborted one can be read. With
-    --share, it is also 11 if a record is delivered after its confirmed acceptance or too often, or
-    is archived too early.
+    --share, it is also 11 if a record is delivered after its acknowledged acceptance or too often,
+    or is archived too early.
 
     --transactions also fences some producers. The report counts the records that fail on purpose
     as ABORTED_ON_PURPOSE and PRODUCER_FENCED, and has no time without service. With --bootstrap,
@@ -162,8 +162,8 @@ def load(
 
 @contextmanager
 def interrupts() -> Iterator[threading.Event]:
-    """An event that the first Ctrl-C or SIGTERM sets, to end the writing. A second one raises
-    KeyboardInterrupt."""
+    """Yield an event that the first Ctrl-C or SIGTERM sets, so that the load stops writing. A
+    second signal raises KeyboardInterrupt."""
     interrupted = threading.Event()
 
     def note(number: int, _: object) -> None:
@@ -182,7 +182,8 @@ class _ProgressPrinter:
         self._is_live = sys.stderr.isatty()
         self._ticks = 0
         self._recent = 0
-        """The records that were acknowledged since the last line, which was at `_printed_s`."""
+        """The number of records acknowledged since the last line, which was printed at
+        `_printed_s`."""
         self._printed_s = 0.0
 
     def print(self, progress: Progress) -> None:
@@ -208,7 +209,8 @@ class _ProgressPrinter:
             self._recent, self._printed_s = 0, figures.seconds
 
     def _line(self, figures: Figures, records: int, since_s: float) -> str:
-        """The rate in the line is that of `records` since `since_s`."""
+        """Return a progress line. Its rate is that of `records` records since the time
+        `since_s`."""
 
         def ms(value: float | None) -> str:
             return "-" if value is None else duration_text(value)

@@ -78,8 +78,8 @@ class _Tail:
         self._last_ms = 0
 
     def read(self) -> list[tuple[int, str]]:
-        """New complete lines, each with its wall time in ms. A line without a time, such as one of
-        a traceback, gets that of the line before it."""
+        """Return the new complete lines, each with its wall time in ms. A line without a time, such
+        as one of a traceback, gets that of the line before it."""
         try:
             with self._path.open("rb") as file:
                 size = file.seek(0, 2)

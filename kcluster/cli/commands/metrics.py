@@ -47,7 +47,7 @@ def metrics(
 
 def serve_beside(cluster: str, port: int) -> str:
     """Start a separate process that serves the metrics as long as the cluster runs, and return
-    their address. UsageError when it fails."""
+    their address. Raises UsageError if it does not start."""
     import subprocess
 
     command = ["metrics", "-c", cluster, "--port", str(port)]

@@ -88,7 +88,7 @@ def _known(value: int) -> int | None:
 
 
 def _position(text: str, example: str, *places: Place) -> From:
-    """A position as it was typed. UsageError when its place is not in `places`."""
+    """Parse a position from the command line. Raises UsageError if its type is not in `places`."""
     found = positions.position(text, example)
     if found.place not in places:
         known = {Place.END: "end", Place.OFFSET: "an offset", Place.TIME: "@TIME"}
@@ -99,8 +99,8 @@ def _position(text: str, example: str, *places: Place) -> From:
 
 
 def _newest(admin: Admin, partitions: list[TopicPartition]) -> dict[TopicPartition, Offset]:
-    """The records with the largest timestamps. If a leader is too old to look them up, this prints
-    a note, and their offsets are -1."""
+    """Return the offset of the record with the largest timestamp in each partition. If a leader is
+    too old for this lookup, print a note and return the offset -1 for all."""
     try:
         return admin.offsets(partitions, MAX_TIMESTAMP)
     except ApiError as error:

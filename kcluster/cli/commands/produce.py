@@ -142,8 +142,8 @@ def produce(
 
     A topic that does not exist is created, unless the cluster forbids that.
 
-    A record that is given up after --delivery-timeout may have been written all the same. With
-    --no-idempotence, each repetition after --request-timeout may be stored as a duplicate.
+    A record that is given up after --delivery-timeout may have been written nevertheless. With
+    --no-idempotence, each retry after --request-timeout may be stored as a duplicate.
 
     \b
     kcluster produce orders hello -k greeting
@@ -229,14 +229,15 @@ def produce(
 
 
 def _is_plain(record: Input) -> bool:
-    """Whether a record has a value that names no schema."""
+    """Return whether the record has a value, but no schema id in that value or in a header."""
     if not record.value or record.value[0] == 0:
         return False
     return not any(name.endswith(HEADER_ENDING.decode()) for name, _ in record.headers)
 
 
 def _note_subject(topic: str, cluster: str, bootstrap: str | None, url: str | None) -> None:
-    """Say so if the topic has a subject, because deserializers fail at plain values."""
+    """Print a note if the topic has a subject, because deserializers fail on values without a
+    schema."""
     subject = f"{topic}-value"
     with (
         suppress(UsageError),
@@ -263,7 +264,8 @@ def _timeout_ms(option: str, text: str) -> int:
 def _check_transaction(
     transaction: str | None, acks: Acks, *, enable_idempotence: bool, aborts: bool
 ) -> None:
-    """UsageError for options that exclude each other."""
+    """Raise UsageError if --abort lacks --transaction, or if a transaction lacks acks=all or
+    idempotence."""
     if transaction is None and aborts:
         raise InvalidInput(
             "--abort needs --transaction", "records without a transaction cannot be aborted",

@@ -86,7 +86,8 @@ def ls(
 
 
 def _sort_key(row: ClientQuota) -> list[tuple[bool, bool, str]]:
-    """First quotas of users with a client id, then of users, then of client ids; defaults last."""
+    """Sort quotas of users with a client id first, then those of users, then those of client ids.
+    Defaults follow the named entities of their kind."""
     entity = row.entity
     return [
         (kind not in entity, entity.get(kind) is None, entity.get(kind) or "")

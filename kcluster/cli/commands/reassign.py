@@ -156,7 +156,8 @@ def reassigner_of(cluster: str, output_format: Format) -> Iterator[Reassigner]:
 
 
 def throttle_rate(text: str | None) -> int | None:
-    """The value of --throttle in bytes per second; 0 for "none", which removes the throttle."""
+    """Return the value of --throttle in bytes per second. "none", which removes the throttle, is
+    0."""
     if text is None:
         return None
     if text == "none":

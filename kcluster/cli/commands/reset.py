@@ -1,4 +1,4 @@
-"""`kcluster reset`: bring a running cluster back to the state in which it began."""
+"""`kcluster reset`: return a running cluster to its initial state."""
 
 from __future__ import annotations
 
@@ -42,9 +42,9 @@ def reset(
     the clock and the passwords of the file's users stay as they are. A change of the table
     [brokers] needs a new start.
 
-    Stop your consumers first: one that runs on keeps its position in a deleted topic. The command
-    warns of such a consumer, and still exits with 0. `kcluster repair` keeps the topics, and
-    `kcluster group reset` changes the offsets of one group.
+    Stop your consumers first: one that stays running keeps its position in a deleted topic. The
+    command warns of such a consumer, and still exits with 0. `kcluster repair` keeps the topics,
+    and `kcluster group reset` changes the offsets of one group.
 
     \b
     kcluster reset -c dev --confirm dev

@@ -2,7 +2,7 @@
 
     kcluster run --brokers 3 --topic orders:3 -- npm test
 
-The cluster lives in a temporary directory and ends with the program, whatever ends that.
+The cluster lives in a temporary directory and stops when the program exits, for whatever reason.
 """
 
 from __future__ import annotations
@@ -98,7 +98,7 @@ def check_program(program: list[str], hint: str) -> None:
 
 @contextmanager
 def passing_on_signals(process: subprocess.Popen[bytes]) -> Iterator[None]:
-    """Pass signals on to the program, so that it decides when it ends."""
+    """Forward signals to the program, so that it decides when to exit."""
 
     def pass_on(number: int, frame: FrameType | None) -> None:
         if number in (signal.SIGINT, signal.SIGQUIT) and _has_terminal():

@@ -301,7 +301,7 @@ def config(
     registry: RegistryUrl = None,
     bootstrap: Bootstrap = None,
 ) -> None:
-    """Show the level of compatibility, or change it.
+    """Show the compatibility level, or change it.
 
     The level of the registry applies to each subject that has no level of its own.
 
@@ -331,7 +331,8 @@ def config(
 
 
 def _ensure_named(subject: str | None) -> None:
-    """An unset variable of a script must not turn a request into one for the whole registry."""
+    """Raise UsageError for an empty subject, so that an unset variable in a script does not turn a
+    request into one for the whole registry."""
     if subject is not None and not subject.strip():
         why = "a subject has a name, such as orders-value"
         raise InvalidInput("the subject is empty", why, "kcluster schema ls")

@@ -94,8 +94,8 @@ def segments(
 def _wanted(
     directory: Path, known_ids: list[int], brokers: list[int], what: str | None, cluster: str
 ) -> list[tuple[TopicPartition, int]]:
-    """The replicas to list, as (partition, broker), sorted by partition. Raises NotFound for a
-    broker or topic that does not exist."""
+    """Return the replicas to list, as (partition, broker), sorted by partition. Raises NotFound for
+    a broker or topic that does not exist."""
     from kcluster.core.metadata.metadata_log import DIRECTORY
     from kcluster.observe.files.segments import partitions_of
 

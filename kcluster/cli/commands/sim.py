@@ -386,7 +386,8 @@ def _passed(began_s: float) -> float:
 
 
 def _new_results_file() -> Path:
-    """The results file of a run without --resume. It is deleted when the run is complete."""
+    """Return a path for the results of a run without --resume. The file is deleted when the run is
+    complete."""
     import platformdirs
 
     directory = platformdirs.user_state_path("kcluster", appauthor=False) / "sim"

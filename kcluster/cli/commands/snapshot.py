@@ -69,7 +69,7 @@ def restore(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, timeout: Timeout
     """Replace the state of the cluster by that of a snapshot.
 
     Everything that was written since is lost. The snapshot can be used again. Clients lose their
-    connections, and go on in the restored cluster. Only producers with a transactional id have
+    connections, and continue in the restored cluster. Only producers with a transactional id have
     to be started anew, and transactions that were open in the snapshot are aborted.
 
     All processes restart with the data, the brokers, the settings and the clock of the snapshot;

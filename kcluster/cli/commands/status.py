@@ -131,7 +131,8 @@ def _print(snapshot: ClusterSnapshot, output_format: Format) -> None:
 def _snapshots(
     cluster: str, external: Target | None, interval_ms: int | None = None
 ) -> Iterator[Callable[[], ClusterSnapshot]]:
-    """A function that returns the next snapshot: after `interval_ms`, or at once for None."""
+    """Yield a function that returns the next status snapshot: after `interval_ms`, or at once if
+    that is None."""
     if external is not None:
         from kcluster.observe.remote.watch import ExternalWatch
 
@@ -292,7 +293,7 @@ def _size(count: int | None) -> str | None:
 
 
 def _known_columns(columns: list[str], rows: list[list[Any]], numbers: list[str]) -> Any:
-    """A table without the columns that have only None."""
+    """Return a table without the columns whose values are all None."""
     kept = [at for at in range(len(columns)) if any(row[at] is not None for row in rows)]
     return output.make_table(
         [columns[at] for at in kept], [[row[at] for at in kept] for row in rows], numbers=numbers
@@ -304,7 +305,7 @@ def _state(broker: BrokerStatus) -> str:
 
 
 def _partitions(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
-    """A table with a row for each partition and a column for each broker.
+    """Return a table with a row for each partition and a column for each broker.
 
     A cell shows the role, segments, size and lag of the broker's replica.
     """
@@ -335,7 +336,7 @@ def _partitions(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
 
 
 def _external_replica(replica: ReplicaStatus, *, is_wide: bool) -> str:
-    """The cell for one replica, with as much of "F 12M lag 17" as is known."""
+    """Return the table cell for a replica, with those parts of "F 12M lag 17" that are known."""
     words = [MARKS[replica.role], _size(replica.size), replica.lag and f"lag {replica.lag}"]
     if is_wide and replica.log_end is not None:
         start = "" if replica.log_start is None else replica.log_start
@@ -344,7 +345,7 @@ def _external_replica(replica: ReplicaStatus, *, is_wide: bool) -> str:
 
 
 def _replica(replica: ReplicaStatus, *, is_wide: bool) -> str:
-    """The cell for one replica, such as "F 3 seg 12M lag 17"."""
+    """Return the table cell for a replica, such as "F 3 seg 12M lag 17"."""
     mark = MARKS[replica.role]
     if replica.log_end is None:
         return mark
@@ -359,7 +360,7 @@ def _replica(replica: ReplicaStatus, *, is_wide: bool) -> str:
 
 
 def partition_rows(partitions: list[PartitionStatus]) -> list[list[Any]]:
-    """The rows that `kcluster topic describe` prints."""
+    """Return the table rows that `kcluster topic describe` prints."""
     rows = []
     for partition in partitions:
         leader = next((r for r in partition.replicas if r.role == "leader"), None)

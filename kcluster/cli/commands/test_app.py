@@ -157,7 +157,7 @@ def test_app(
     """Test whether a program loses or duplicates records.
 
     The program runs twice without faults, which shows its results. Then it runs once for each
-    trial, on a new cluster. A trial provokes one failure of the program, the brokers or a
+    trial, on a new cluster. A trial triggers one failure of the program, the brokers or a
     dependency at the worst moment. The program finds the cluster in KAFKA_BOOTSTRAP_SERVERS, and
     needs no change. See docs/guides/test-app.md.
 
@@ -221,7 +221,7 @@ def test_app(
 
 
 def _files(name: str, texts: list[str] | None, *, has_topics: bool) -> dict[str, str]:
-    """The files by their topics."""
+    """Parse the TOPIC=FILE values of the option `name`, and return the file of each topic."""
     files: dict[str, str] = {}
     for text in texts or ():
         topic, equals, file = text.partition("=") if has_topics else (text, "=", text)

@@ -131,7 +131,7 @@ def top(
 
 
 def why_no_tui() -> str:
-    """Why the TUI cannot open here; "" when it can."""
+    """Return the reason why the TUI cannot open here, or "" if it can."""
     if not all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr)):
         return "standard input, output or error is not a terminal"
     if os.environ.get("TERM", "dumb") == "dumb":

@@ -19,8 +19,9 @@ LOOPBACK = "127.0.0.1"
 
 
 def serve(name: str, host: str | None, port: int | None, *, is_read_only: bool) -> None:
-    """`name` stands for the cluster in the title of the page. Each tab runs the command line of
-    this process again, so that all other options of `top` apply to it."""
+    """Serve the TUI to browsers until Ctrl-C. `name` is the cluster's name in the page title. Each
+    tab runs the command line of this process again, so that all other options of `top` apply to
+    it."""
     extras.require("web", "--web")
     from kcluster.basics.signals import ENDING_SIGNALS
     from kcluster.tui.terminal.ending import Ending
@@ -53,7 +54,8 @@ def serve(name: str, host: str | None, port: int | None, *, is_read_only: bool) 
 
 
 def listen(host: str, port: int, *, is_read_only: bool) -> socket.socket:
-    """Raises UsageError when that is not possible, or would let others change the cluster."""
+    """Return a listening socket. Raises UsageError if that is not possible, or if other machines
+    could then change the cluster."""
     try:
         found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):

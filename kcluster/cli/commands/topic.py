@@ -206,13 +206,13 @@ class _Described(NamedTuple):
     """The partitions of a topic, for both output formats."""
 
     values: Sequence[Any]
-    """For JSON."""
+    """The partitions as objects for the JSON output."""
     rows: list[list[Any]]
-    """For the table."""
+    """The partitions as table rows."""
 
 
 def _with_sizes(cluster: str, name: str) -> _Described:
-    """Partitions of a topic of a kcluster cluster. Its brokers report the sizes of the logs too."""
+    """Describe a topic's partitions in a kcluster cluster, whose brokers also report log sizes."""
     from kcluster.cli.commands.status import partition_rows
     from kcluster.observe.build_status import request_snapshot
     from kcluster.supervisor_client.control import BusClient
@@ -227,7 +227,8 @@ def _with_sizes(cluster: str, name: str) -> _Described:
 
 
 def _with_ends(admin: Admin, topic: Topic) -> _Described:
-    """Partitions of a topic of any Kafka cluster. A partition without a leader has no offsets."""
+    """Describe a topic's partitions in any Kafka cluster. Those without a leader have no
+    offsets."""
     led = [TopicPartition(topic.name, p.index) for p in topic.partitions if p.leader >= 0]
     starts, ends = admin.offsets(led, EARLIEST), admin.offsets(led, LATEST)
     values = []
@@ -331,7 +332,8 @@ def _alter_configs(
 
 
 def _hint_for(name: str, at: str, error: ApiError) -> str:
-    """The command that shows the topic, or all topics if the error says that it does not exist."""
+    """Return a command that shows the topic, or that lists all topics if the error says that it
+    does not exist."""
     if error.code in (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.INVALID_TOPIC_EXCEPTION):
         return f"kcluster topic ls{at}"
     return naming("topic describe", name, at)

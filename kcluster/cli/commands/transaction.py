@@ -185,7 +185,8 @@ def _headline(transaction: Transaction, now_ms: int) -> str:
 def explain(
     tp: TopicPartition, transactions: Sequence[OpenTransaction], high_watermark: int
 ) -> None:
-    """Print why the last stable offset of a partition stands still, and the command to end it."""
+    """Print why the last stable offset of a partition does not advance, and how to abort the
+    cause."""
     if not transactions:
         output.data(f"{tp}: no transaction is open; the last stable offset is {high_watermark}")
         return
@@ -209,7 +210,8 @@ def _last_stable_offset(transactions: Sequence[OpenTransaction], high_watermark:
 
 
 def _since_ms(each: OpenTransaction) -> int:
-    """When the transaction began. Of a hanging one, only the time of its last record is known."""
+    """Return when the transaction began. For a hanging one, return the time of its last record,
+    because nothing else is known."""
     started_ms = each.transaction.started_ms if each.transaction is not None else None
     return each.last_timestamp if started_ms is None else started_ms
 
@@ -221,7 +223,8 @@ def _abort(each: OpenTransaction) -> str:
 
 
 def _find_partitions(admin: Admin, name: str, at: str) -> list[TopicPartition]:
-    """The partitions that `TOPIC` or `TOPIC-PARTITION` names. UsageError when there are none."""
+    """Return the partitions that `TOPIC` or `TOPIC-PARTITION` names. Raises UsageError if there are
+    none."""
     topics = {each.name for each in admin.topics(internal=True)}
     if topics.isdisjoint((name, name.rpartition("-")[0])):
         raise _unknown(admin, name, at)
@@ -296,7 +299,7 @@ def abort(
 
 
 def _confirm(question: str, name: str, confirm: str | None, options: str) -> None:
-    """Ask the question, unless `--confirm` has the name. UsageError when the answer is no."""
+    """Ask the question, unless `--confirm` has the name. Raises UsageError if the answer is no."""
     hint = naming("transaction abort", name, f"{options} --confirm {quoted(name)}")
     if confirm is not None and confirm != name:
         raise InvalidInput(

@@ -148,7 +148,7 @@ def up(
     of kcluster.toml; see docs/guides/project.md.
 
     --dry-run does not try the ports, and does not ask the registry whether a changed schema is
-    compatible. It ends with the exit code that the other checks give.
+    compatible. It exits with the code that the other checks give.
 
     \b
     kcluster up --brokers 5 --detach
@@ -219,7 +219,7 @@ class _Up(msgspec.Struct):
     _recovery: RecoveryLine = msgspec.field(default_factory=RecoveryLine)
     _interrupts: int = 0
     _passed_on: int = 0
-    """How many of the interrupts the supervisor was told."""
+    """The number of interrupts that have been forwarded to the supervisor."""
     _is_starting: bool = False
     """Whether the supervisor has started a server, and therefore handles signals."""
     _is_up: bool = False
@@ -259,8 +259,8 @@ class _Up(msgspec.Struct):
         raise UsageError("the supervisor has failed", why, f"kcluster logs supervisor -c {name}")
 
     def _start(self) -> int:
-        """Start and fill the cluster, and serve its metrics. Once the cluster is up, an error does
-        not end the command. It is printed, and its exit code is returned."""
+        """Start the cluster, create its initial content, and serve its metrics. Once the cluster is
+        up, an error does not end the command. It is printed, and its exit code is returned."""
         code = 0
         for step in (self._start_and_fill, self._serve_metrics):
             try:
@@ -333,7 +333,8 @@ class _Up(msgspec.Struct):
                 output.note(dropped)
 
     def _serve_commands(self, *, is_complete: bool) -> None:
-        """The cluster ends when this returns. No test gets a cluster that lacks something."""
+        """Run the commands on standard input, then kill the cluster. If the start was not complete,
+        run none, so that no test gets a partly set up cluster."""
         from kcluster.cli.attached import serve
 
         try:
@@ -364,7 +365,8 @@ class _Up(msgspec.Struct):
                 output.note("stopping the cluster; press Ctrl-C again to kill it")
 
     def _pass_on_interrupts(self) -> None:
-        """The supervisor of a cluster in the background reads no lines, so it gets a signal."""
+        """Forward new interrupts to the supervisor. That of a detached cluster does not read its
+        standard input, so it gets a signal instead."""
         is_detached = self._description.detached
         while self._passed_on < self._interrupts and (self._is_starting or not is_detached):
             self._passed_on += 1

@@ -51,7 +51,7 @@ PasswordFile = Annotated[
 ]
 
 NAME_CHARACTERS = 80
-"""So many fit into the name of a file, even when each takes three bytes."""
+"""The maximum length of a user name. It fits into a file name even at three bytes per character."""
 
 
 @app.command()
@@ -174,7 +174,7 @@ def _security_dir(cluster: str) -> Path:
 
 
 def _given(file: Path | None) -> str:
-    """The password in a file, or a new one."""
+    """Return the password in `file`, or a generated one if `file` is None."""
     return passwords.make_password() if file is None else passwords.given_password(file)
 
 

@@ -42,7 +42,7 @@ Timeout = Annotated[
 
 @contextmanager
 def attached(name: str, timeout: str | None) -> Iterator[tuple[Cluster, float | None]]:
-    """The cluster, and the timeout in seconds."""
+    """Attach to a running cluster, and yield it together with the timeout in seconds."""
     from kcluster.cluster import Cluster
 
     seconds = None if timeout is None else milliseconds(timeout) / 1000

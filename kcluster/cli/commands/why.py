@@ -165,8 +165,8 @@ def _print_lines(lines: Iterable[tuple[int | None, str, str]]) -> None:
 
 
 def _explain_in_flight(cluster: str, group: str | None, only: Sequence[TopicPartition]) -> None:
-    """Say which records hold up a share group at present. A `group` of None stands for all groups,
-    and an empty `only` for all partitions."""
+    """Print which records block a share group at present. A `group` of None means all groups, and
+    an empty `only` means all partitions."""
     from kcluster.cli.reports.share_group import in_flight
     from kcluster.observe.shares import full_text, repeated_text
 
@@ -182,7 +182,8 @@ def _explain_in_flight(cluster: str, group: str | None, only: Sequence[TopicPart
 
 
 def _explain_open_transactions(partitions: list[TopicPartition], cluster: str) -> None:
-    """Say for which transaction consumers with read_committed wait in each partition with one."""
+    """For each partition with an open transaction, print which transaction blocks consumers with
+    read_committed."""
     from kcluster.cli.commands.transaction import explain
     from kcluster.client.admin import Admin
 
@@ -273,7 +274,7 @@ def _why_group(group: str, cluster: str, since_ms: int, output_format: WhyFormat
 
 
 def _explain_not_ready(cluster: str, group: str) -> None:
-    """Say which topics a streams group waits for at present, if it does."""
+    """Print which topics a streams group is waiting for, if any."""
     from kcluster.client.admin import Admin
 
     try:

@@ -1,4 +1,4 @@
-"""Names the configs of topics that have no effect."""
+"""Warns about topic configs that have no effect in kcluster."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from kcluster.cli.framework import output
 
 
 def note_topic_settings(given: Mapping[str, str]) -> None:
-    """Print a note for each config without effect that a topic has got. A cluster that is given by
-    its address may be an Apache Kafka, for which nothing is printed."""
+    """Print a note for each of these topic configs that has no effect in kcluster. Nothing is
+    printed for a cluster that is given by its address, which may be Apache Kafka."""
     if not given or not is_local():
         return
     from kcluster.config.topics import TOPIC_SETTINGS

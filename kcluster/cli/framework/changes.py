@@ -1,4 +1,4 @@
-"""What happens before a command changes a cluster that has a saved name: the command is refused if
+"""Guards clusters that have a saved name against changes. A command that changes one is refused if
 the name is read-only. Otherwise it prints the name, and asks before it deletes something.
 
 A command counts as a change unless it is listed here, so a new command is refused until somebody
@@ -63,7 +63,7 @@ ORIGINS: Final = {"ENVIRONMENT": "a variable", "DEFAULT_MAP": "a config file"}
 def options(
     yes: bool = flag("-y, --yes", "Do not ask first, as a saved name does on a terminal."),
 ) -> None:
-    """Declares the option of the commands in QUESTIONS."""
+    """Declare --yes for the commands in QUESTIONS."""
 
 
 def only_reads(command: str, values: Mapping[str, Any]) -> bool:
@@ -101,7 +101,7 @@ def check(command: str, context: Any) -> None:
 
 
 def _what(command: str, context: Any) -> str:
-    """The command, with the options that make it a change."""
+    """Return the name of the command, followed by those options that make it change the cluster."""
     changing = [
         param.opts[-1]
         for param in context.command.params

@@ -22,7 +22,7 @@ from kcluster.basics.command_hints import COMMANDS, own_names
 from kcluster.basics.model import CONTROLLER_NAMES
 
 HIDDEN = frozenset({"groups"})
-"""Short forms of other commands, which are not listed."""
+"""The aliases of other commands, which completion does not offer."""
 
 Candidates = Iterator[tuple[str, str]]
 """Pairs (word, description). Words that do not begin with the incomplete word are removed later."""
@@ -143,7 +143,7 @@ CREATE = ["topic", "create"]
 
 
 def _cluster(before: Sequence[str]) -> str:
-    """The name of the cluster that the command line is about."""
+    """Return the name of the cluster that the incomplete command line refers to."""
     from kcluster.cli.framework.options import DEFAULT_CLUSTER
 
     for flag, value in pairwise(before):
@@ -193,7 +193,7 @@ def _snapshots(cluster: str) -> Candidates:
 
 
 def _groups(cluster: str, current: str) -> Candidates:
-    """The groups that the stored events name, each as group:NAME."""
+    """Yield the groups that occur in the stored events, each as group:NAME."""
     from kcluster.processes.datadir.journal import stored_groups
     from kcluster.supervisor_client.find import locate
 
@@ -203,7 +203,7 @@ def _groups(cluster: str, current: str) -> Candidates:
 
 
 def _topics(cluster: str, current: str, *, only_partitions: bool) -> Candidates:
-    """Topics, from the names of partition directories.
+    """Yield the topics, which are taken from the names of partition directories.
 
     Partitions follow when the name of a topic is complete, or with `only_partitions`.
     """

@@ -36,20 +36,20 @@ def _note(param: typer.CallbackParam, value: Any) -> None:
 
 
 def forget_files() -> None:
-    """Begin a new command line, which reads its properties files again."""
+    """Clear the cache of properties files, so that the next command line reads them again."""
     _settings.cache_clear()
 
 
 def address_in(file: str) -> str:
-    """The `bootstrap.servers` of a properties file, or "". May raise UsageError."""
+    """Return the `bootstrap.servers` of a properties file, or "". May raise UsageError."""
     from kcluster.client.security import properties
 
     return _settings(file).get(properties.BOOTSTRAP, "")
 
 
 def address(context: typer.Context, bootstrap: str | None) -> str | None:
-    """Callback of --bootstrap: without that option, the address that is saved under the name of -c,
-    if there is one."""
+    """Return the value of --bootstrap or, without that option, the address that is saved under the
+    name of -c, if there is one. This is the callback of --bootstrap."""
     from kcluster.supervisor_client.saved import read_saved
 
     saved = read_saved(context.params["cluster"]) if bootstrap is None else None
@@ -78,7 +78,7 @@ def options(
         callback=_note,
     ),
 ) -> None:
-    """Declares the options."""
+    """Declare the TLS and authentication options of each command that has --bootstrap."""
 
 
 def registry_options(
@@ -92,19 +92,21 @@ def registry_options(
         "--registry-password-file FILE", "File with the password of that user.", callback=_note
     ),
 ) -> None:
-    """Declares the options of each command that has --registry."""
+    """Declare the options of each command that has --registry."""
 
 
 def target(cluster: str, bootstrap: str | None) -> Target:
-    """The brokers at `bootstrap`, or those of `cluster` if that is None, with the given options.
+    """Return the address and security settings for the brokers at `bootstrap`, or for those of
+    `cluster` if that is None.
 
-    Raises UsageError when these do not go together, or a file cannot be read."""
+    Raises UsageError if the options conflict, or a file cannot be read.
+    """
     to = _target(cluster, bootstrap, _values(cluster))
     return _restricted(to, cluster) if command_hints.is_saved() else to
 
 
 def _restricted(to: Target, name: str) -> Target:
-    """The target, which sends no changes if `name` is a read-only name."""
+    """Return the target, marked as read-only if the cluster `name` was saved as read-only."""
     from dataclasses import replace
 
     from kcluster.supervisor_client.saved import read_saved
@@ -119,8 +121,9 @@ def is_local(bootstrap: str | None) -> bool:
 
 
 def registry(cluster: str, bootstrap: str | None, url: str | None) -> RegistryClient | None:
-    """The schema registry at `url`, which is the value of --registry; else the one of the saved
-    name, the properties file or the local cluster. Without one, nothing is imported for it."""
+    """Return a client for the schema registry at `url` (--registry), or else for that of the saved
+    name, the properties file or the local cluster. Without a registry, return None and import no
+    code for it."""
     given, file = _registry_values(cluster, url), _values(cluster).get("client_config", "")
     if (client := _named_registry(given, file)) is not None:
         return client
@@ -137,7 +140,7 @@ def registry(cluster: str, bootstrap: str | None, url: str | None) -> RegistryCl
 
 
 def required_registry(cluster: str, bootstrap: str | None, url: str | None) -> RegistryClient:
-    """Return the client that `registry` finds. Raises UsageError when there is no registry."""
+    """Return the client that `find_registry` finds. Raises UsageError when there is no registry."""
     client = registry(cluster, bootstrap, url)
     if client is not None:
         return client
@@ -157,7 +160,7 @@ class NewName(NamedTuple):
 
 
 def new_name(save: str | None, save_read_only: str | None) -> NewName | None:
-    """What --save or --save-read-only asks for. Raises UsageError when both are given."""
+    """Return what --save or --save-read-only asks for. Raises UsageError if both are given."""
     if save_read_only is None:
         return None if save is None else NewName(save, is_read_only=False)
     if save is not None:
@@ -169,9 +172,9 @@ def new_name(save: str | None, save_read_only: str | None) -> NewName | None:
 def external(
     cluster: str, bootstrap: str | None, new: NewName | None, url: str | None = None
 ) -> tuple[str, Target | None]:
-    """For commands that show a local cluster in more detail than any other: what to call the
-    cluster, and its `target` unless it is the local one. It is saved as `new`. `url` is the value
-    of --registry."""
+    """Return the cluster's display name, and its `broker_target` or None for a local cluster. This
+    is for commands that show a local cluster in more detail than any other. With `new`, the cluster
+    is saved under that name. `url` is the value of --registry."""
     if bootstrap is None and command_hints.is_local():
         if _given or new is not None:
             saving = "save-read-only" if new and new.is_read_only else "save"
@@ -187,7 +190,8 @@ def external(
 
 
 def saved_target(name: str) -> Target | None:
-    """The cluster that is saved under this name, with its own credentials. None for other names."""
+    """Return the cluster that is saved under this name, with its credentials, or None if there is
+    none."""
     from kcluster.supervisor_client.saved import read_saved
 
     saved = read_saved(name)
@@ -199,9 +203,10 @@ def saved_target(name: str) -> Target | None:
 def side(
     name: str | None, file: str | None, url: str | None, option: str
 ) -> tuple[Target, RegistryClient | None]:
-    """One of the two clusters of `copy`, and its schema registry. `name` is a local name, a saved
-    name or addresses; None for the addresses in the properties `file`. `url` is that of a registry,
-    and `option` the one that gives `name`. Raises UsageError for a read-only name as the target."""
+    """Return the source or the target of `copy`, and its schema registry. `name` is a local name, a
+    saved name or addresses; None for the addresses in the properties `file`. `url` is that of a
+    registry, and `option` the one that gives `name`. Raises UsageError for a read-only name as the
+    target."""
     from kcluster.client.security import properties
     from kcluster.client.transport.connect import Target
     from kcluster.registry.client import local_registry
@@ -230,7 +235,7 @@ def side(
 
 
 def _named_registry(given: Mapping[str, Any], file: str) -> RegistryClient | None:
-    """The registry that the options in `given` or the properties `file` name, if there is one."""
+    """Return the registry that the options in `given` or the properties `file` name, if any."""
     settings = _settings(file) if file else {}
     own = settings.get("schema.registry.url", "").strip()
     if "registry" not in given and not own:
@@ -279,7 +284,7 @@ def _save(new: NewName, cluster: str, to: Target, url: str | None) -> None:
 
 
 def _values(cluster: str) -> dict[str, Any]:
-    """The values of the options. Those of the command line override those that are saved."""
+    """Return the values of the security options. Those of the command line override saved ones."""
     if not command_hints.is_saved() or "client_config" in _given:
         return dict(_given)
     saved = _saved_values(cluster)
@@ -311,7 +316,7 @@ def _saved_values(name: str, *, of_registry: bool = False) -> dict[str, Any]:
 
 @functools.cache
 def _settings(file: str) -> dict[str, str]:
-    """The settings of a properties file. It is read once, because it may be a pipe."""
+    """Return the settings of a properties file. It is read only once, because it may be a pipe."""
     from kcluster.cli.reports import waiting
     from kcluster.client.security import properties
 
@@ -368,7 +373,7 @@ def _from_file(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) ->
 
 
 def _local(cluster: str, file: str) -> str:
-    """The address of a cluster of this machine, for a properties file without one."""
+    """Return the address of a local cluster, for a properties file without `bootstrap.servers`."""
     from kcluster.supervisor_client.find import running_cluster
 
     try:
@@ -382,7 +387,7 @@ def _local(cluster: str, file: str) -> str:
 
 
 def _password(given: Mapping[str, Any]) -> str:
-    """The first line of --password-file; "" without that option."""
+    """Return the first line of --password-file, or "" without that option."""
     path = given.get("password_file")
     if path is None:
         return ""

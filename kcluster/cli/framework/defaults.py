@@ -67,13 +67,13 @@ def user_file() -> Path:
 
 
 def files(*, without_project: bool = False) -> list[Path]:
-    """The config files that exist. Later ones override earlier ones."""
+    """Return the config files that exist. Later ones override earlier ones."""
     config_files = [user_file()] if without_project else [user_file(), PROJECT_FILE]
     return [file for file in config_files if file.is_file()]
 
 
 def read(config_files: list[Path]) -> Values:
-    """The values of all these files. Raises UsageError when a file cannot be read or parsed."""
+    """Return the values of all these files. Raises UsageError if one cannot be read or parsed."""
     return {
         path: (value, file) for file in config_files for path, value in flat_values(_parsed(file))
     }
@@ -89,7 +89,7 @@ def _parsed(file: Path) -> dict[str, Any]:
 
 
 def default_map(root: Any, command: str, values: Values) -> dict[str, Any]:
-    """Click's default map for one command or group, given by its name.
+    """Return Click's default map for one command or group, given by its name.
 
     Raises UsageError for an unknown key or an invalid value. Options of other commands are not
     checked.
@@ -157,7 +157,7 @@ def _command_defaults(command: Any, path: Keys, values: Values) -> dict[str, Any
 
 
 def in_file(file: Path, command: str) -> dict[str, str]:
-    """The values that one file has for a command such as "topic delete", by their keys. This
+    """Return the values that one file has for a command such as "topic delete", by their keys. This
     includes values that another file overrides."""
     path, values = tuple(command.split()), dict(flat_values(_parsed(file)))
     found = {CLUSTER: values[CLUSTER,]} if (CLUSTER,) in values else {}
@@ -166,13 +166,13 @@ def in_file(file: Path, command: str) -> dict[str, str]:
 
 
 def options_by_key(command: Any) -> dict[str, Any]:
-    """The options of a command, by each of their keys in a config file."""
+    """Return the options of a command, by each of their keys in a config file."""
     options = [param for param in command.params if param.param_type_name == "option"]
     return {key: option for option in options for key in _keys_of(option)}
 
 
 def _keys_of(option: Any) -> list[str]:
-    """The keys of an option in a config file: its long names, or `options` for -X."""
+    """Return the keys of an option in a config file: its long names, or `options` for -X."""
     if "-X" in option.opts:
         return [OPTIONS]
     long = [name[2:] for name in option.opts if name.startswith("--")]
@@ -180,7 +180,7 @@ def _keys_of(option: Any) -> list[str]:
 
 
 def _converted(param: Any, path: Keys, value: Any, file: Path) -> Any:
-    """The value in the form in which click reads it from a command line.
+    """Return a value of a config file in the form in which click reads it from a command line.
 
     Raises UsageError when it is not valid. Click would raise an error, too, but without the name of
     the file.

@@ -37,9 +37,9 @@ WORDS: Final = {
     "topic unset": "topic config", "group unset": "group config",
     "schema compatibility-level": "schema config",
 }  # fmt: skip
-"""Words that a user may type, and the kcluster command for each. One for `topic ls`, the list of a
-group, also stands for the group: `topics create` means `topic create`. A word for a command in
-DELETING has to say both what happens and to what kind of thing."""
+"""Words that a user may type, and the kcluster command for each. A word for a list command such as
+`topic ls` also stands for its command group: `topics create` means `topic create`. A word for a
+command in DELETING has to say both what happens and to what kind of thing."""
 
 DELETE: Final = {"delete", "rm", "remove", "drop"}
 """Words that ask for a deletion, but do not say of what."""

@@ -1,4 +1,4 @@
-"""Opens an Admin for a command, finds topics by their names, and words the errors of Kafka."""
+"""Opens an Admin for a command, finds topics by name, and turns Kafka's errors into messages."""
 
 from __future__ import annotations
 
@@ -55,8 +55,8 @@ def _admin(cluster: str, bootstrap: str | None, timeout_ms: int) -> Admin:
 
 
 def where(cluster: str, bootstrap: str | None) -> str:
-    """The options that a hint has to repeat so that its command uses the same cluster, such as
-    " -c NAME". Empty for the default cluster."""
+    """Return the options that a hint has to repeat so that its command uses the same cluster, such
+    as " -c NAME". Empty for the default cluster."""
     return cluster_option(cluster) if bootstrap is None or is_saved() else f" -b {bootstrap}"
 
 
@@ -81,8 +81,8 @@ def refusing(
 
 @contextmanager
 def unless_missing(topic: str, *, is_wanted: bool) -> Iterator[None]:
-    """For --if-exists: if `is_wanted`, end the `with` block without an error when `refusing` finds
-    that the topic does not exist."""
+    """For --if-exists: if `is_wanted`, end the `with` block without an error when `explain_errors`
+    finds that the topic does not exist."""
     try:
         yield
     except NotFound:
@@ -107,7 +107,7 @@ def coordinators_admin(
 
 
 def ranges(partitions: Sequence[TopicPartition]) -> str:
-    """Partitions in short form, such as "clicks 1; orders 0-3,7"."""
+    """Return partitions in short form, such as "clicks 1; orders 0-3,7"."""
     texts = []
     for topic, indexes in by_topic(partitions).items():
         runs = consecutive(indexes)
@@ -117,7 +117,7 @@ def ranges(partitions: Sequence[TopicPartition]) -> str:
 
 
 def as_objects(partitions: Iterable[TopicPartition]) -> list[dict[str, object]]:
-    """Partitions for JSON output, each with the fields `topic` and `partition`."""
+    """Return partitions for JSON output, each with the fields `topic` and `partition`."""
     return [tp._asdict() for tp in partitions]
 
 
@@ -128,9 +128,9 @@ def note_deleted(counts: Mapping[TopicPartition, int]) -> None:
 
 
 def find_partitions(admin: Admin, texts: Sequence[str], at: str = "") -> list[TopicPartition]:
-    """The partitions that these texts name, sorted. Each text is `TOPIC` or `TOPIC-P`. If there is
-    both a topic `a-1` and a partition 1 of topic `a`, `a-1` is the topic. Raises NotFound when
-    there is neither. `at` is the result of `where`."""
+    """Return the partitions that these strings name, sorted. Each is `TOPIC` or `TOPIC-P`. If there
+    is both a topic `a-1` and a partition 1 of topic `a`, `a-1` is the topic. Raises NotFound when
+    there is neither. `at` is the result of `target_options`."""
     counts = {topic.name: len(topic.partitions) for topic in admin.topics(internal=True)}
     partitions: set[TopicPartition] = set()
     for text in texts:
@@ -150,13 +150,15 @@ def find_partitions(admin: Admin, texts: Sequence[str], at: str = "") -> list[To
 
 
 def similar(name: str, known: Iterable[str]) -> str:
-    """A text that lists the known names that are similar to `name`; "" if there is none."""
+    """Return a string that lists the known names that are similar to `name`, or "" if there are
+    none."""
     near = similar_names(name, known)
     return printable(f"similar names: {', '.join(near)}") if near else ""
 
 
 def refusal(what: str, error: ApiError, hint: str) -> UsageError:
-    """The error with which a command ends when the cluster has refused `what`."""
+    """Return the error with which a command exits when the cluster has refused a request. `what`
+    says what failed."""
     if error.code is ErrorCode.SECURITY_DISABLED:
         hint = ""  # The message of the broker says how to get ACLs.
     elif error.code.name.endswith("AUTHORIZATION_FAILED") and is_local():

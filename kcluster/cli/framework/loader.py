@@ -37,8 +37,8 @@ def commands(name: str = "") -> Any:
     importing all modules takes long, or all commands when there is none of that name.
 
     All commands also have the option --quiet, and those that take addresses have the
-    `connection_options`. Before a command runs, `precedence` chooses its cluster, and `changes` may
-    refuse it.
+    `connection_options`. Before a command runs, `precedence` chooses its cluster, and
+    `read_only_guard` may refuse it.
     """
     app = typer.Typer(
         name="kcluster",
@@ -69,8 +69,8 @@ def commands(name: str = "") -> Any:
 
 @cache
 def syntax(name: str = "") -> Any:
-    """Return the same as `commands`, for callers that only look up commands and options. They can
-    share one object, while running a command changes its options."""
+    """Return the same as `load_commands`, for callers that only look up commands and options. They
+    can share one object, while running a command changes its options."""
     return commands(name)
 
 
@@ -82,4 +82,4 @@ def _before(command: str, context: Any) -> None:
 def _common(
     quiet: bool = flag("-q, --quiet", "Print no progress and no hints.", callback=be_quiet_if),
 ) -> None:
-    """Declares the options that all commands have."""
+    """Declare the options that all commands have."""

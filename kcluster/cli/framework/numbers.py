@@ -1,7 +1,7 @@
-"""Reads the values of all options that are numbers, in the forms of
-`kcluster/basics/quantities.py`.
+"""Parses numeric option values, in the formats of `kcluster/basics/quantities.py`.
 
-The metavar of an option decides which one: BYTES or SIZE, SECONDS, or else a count.
+The metavar of an option selects the format: a size for BYTES or SIZE, a duration for SECONDS, and
+otherwise a count.
 """
 
 from __future__ import annotations

@@ -76,7 +76,7 @@ class Acks(enum.StrEnum):
 
     @property
     def number(self) -> int:
-        """The value in Kafka's protocol."""
+        """The value of `acks` in Kafka's protocol: -1, 1 or 0."""
         return -1 if self is Acks.ALL else int(self)
 
 
@@ -118,7 +118,7 @@ def check_confirmation(command: str, cluster: str, confirm: str | None, question
 
 
 def broker_ids(texts: list[str] | None) -> list[int]:
-    """Broker ids from arguments such as "1", "broker-2" or "1,3", without duplicates.
+    """Parse broker ids from arguments such as "1", "broker-2" or "1,3", without duplicates.
 
     Raises UsageError when one is not a number.
     """

@@ -127,7 +127,7 @@ def live(text: str) -> None:
 
 
 def tick(text: str) -> None:
-    """Print that a step is complete."""
+    """Print a line with a check mark on standard error, to say that a step is complete."""
     _note(f"{_mark('ok', sys.stderr)} {printable(typed(text))}")
 
 
@@ -213,7 +213,7 @@ def make_table(
 
 
 def styled(text: str, style: str = "") -> Text:
-    """A line for a `console`."""
+    """Return a line in this Rich style, with its control characters escaped."""
     from rich.text import Text
 
     return Text(printable(text), style=style)
@@ -234,7 +234,7 @@ def console(*, is_error: bool = False) -> Console:
 
 
 def moment(wall_ms: int | None) -> str | None:
-    """A wall time as text in the local time zone: 2026-01-31 12:00:00.123."""
+    """Return a wall time in the local time zone, such as 2026-01-31 12:00:00.123."""
     import time
 
     if wall_ms is None:

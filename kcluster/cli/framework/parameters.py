@@ -41,7 +41,7 @@ TRUTHS: Final = {
     "1": True, "true": True, "t": True, "yes": True, "y": True, "on": True,
     "0": False, "false": False, "f": False, "no": False, "n": False, "off": False, "": False,
 }  # fmt: skip
-"""What an environment variable can say for an option that takes no value."""
+"""The strings with which an environment variable can turn a flag on or off."""
 
 OPTION_NAMES: Final = {"--coordinator": ("--controller", "--coordinator")}
 """An option that a command declares with one of these keys gets all names of that entry, also in
@@ -78,7 +78,7 @@ def argument(metavar: str, help: str, default: T | EllipsisType = ...) -> T:
 
 
 class Declared(NamedTuple):
-    """What the declaration of a parameter says."""
+    """The type, the range and the help text with which a parameter was declared."""
 
     kind: type[str | int | float | Path | enum.Enum] = bool
     """The type of a value, or of each value in a list."""
@@ -112,7 +112,7 @@ class Reader:
         return value if param.callback is None else param.callback(context, param, value)
 
     def read(self, value: Any, context: Any = None) -> Any:
-        """Read one value, which is a text or a default. Raises typer.BadParameter."""
+        """Read one value, which is a string or a default. Raises typer.BadParameter."""
         try:
             return _read(value, self.declared, self._param.metavar)
         except ValueError as problem:
@@ -123,7 +123,7 @@ class Reader:
 
 
 def reader(param: Any) -> Reader:
-    """What reads the values of a command's parameter."""
+    """Return the object that parses the values of a command's parameter."""
     found: Reader = param.process_value
     return found
 
@@ -135,15 +135,16 @@ def source_of(context: Any, name: str) -> str:
 
 
 def choices(param: Any) -> list[str]:
-    """The texts that a parameter accepts; none if it also accepts others."""
+    """Return the strings that an enum parameter accepts, or an empty list for any other
+    parameter."""
     kind = reader(param).declared.kind
     return [str(member.value) for member in kind] if issubclass(kind, enum.Enum) else []
 
 
 Additions = Mapping[str, Callable[..., None]]
-"""Functions whose options several commands have: those with the parameter of this name, the command
-of this name, such as "topic delete", or all commands for the name "". The values of the options go
-to their callbacks alone."""
+"""Functions that declare options for several commands. The key selects the commands: those with a
+parameter of this name, the command of this name (such as "topic delete"), or all for "". Only the
+callbacks of these options get their values."""
 
 
 def make(app: typer.Typer, additions: Additions) -> Any:
@@ -154,7 +155,7 @@ def make(app: typer.Typer, additions: Additions) -> Any:
 
 
 def commands_in(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
-    """All commands below a group, each with its name, such as "topic delete"."""
+    """Yield all commands below a group, each with its name, such as "topic delete"."""
     if not hasattr(command, "commands"):
         yield path, command
     for name, below in getattr(command, "commands", {}).items():
@@ -242,14 +243,14 @@ def _prepare(
 
 
 def _help_option(make_option: Callable[[Any], Any], context: Any) -> Any:
-    """The option --help, which Typer adds to a command when it is first asked for."""
+    """Return the option --help, which Typer adds to a command when it is first asked for."""
     param = make_option(context)
     param.process_value = lambda context, given: param.callback(context, param, given is True)
     return param
 
 
 def _show(param: Any) -> None:
-    """Show a parameter in the same way with all releases of Typer."""
+    """Make `--help` show a parameter in the same way with all releases of Typer."""
     if param.param_type_name == "option":
         if param.metavar is None and (known := choices(param)):
             param.metavar = f"<{'|'.join(known)}>"
@@ -273,7 +274,7 @@ def _show(param: Any) -> None:
 
 @functools.cache
 def _declarations(function: Callable[..., Any]) -> dict[str, Declared]:
-    """What a command's function declares for each of its parameters."""
+    """Return the declaration of each parameter of a command's function."""
     found = {}
     kinds = typing.get_type_hints(function, include_extras=True)
     for name, param in inspect.signature(function).parameters.items():
@@ -290,7 +291,7 @@ def _declarations(function: Callable[..., Any]) -> dict[str, Declared]:
 
 
 def _read(value: Any, declared: Declared, metavar: str | None) -> Any:
-    """The value in its declared type. Raises ValueError or UsageError when it is not valid."""
+    """Convert a value to its declared type. Raises ValueError or UsageError if it is not valid."""
     kind = declared.kind
     if issubclass(kind, enum.Enum):
         text = str(getattr(value, "value", value))

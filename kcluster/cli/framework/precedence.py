@@ -26,7 +26,7 @@ from kcluster.errors import InvalidInput, UsageError
 
 
 class Place(enum.IntEnum):
-    """Where the value of an option comes from. The greater place wins."""
+    """Where the value of an option comes from. A source with a higher number takes precedence."""
 
     USER_FILE = 1
     PROJECT_FILE = 2
@@ -38,22 +38,25 @@ class Given(NamedTuple):
     value: Any
     place: Place
     origin: str = ""
-    """The option with its file or variable, for the user."""
+    """The name of the variable, or the key and the file, as messages show it."""
 
 
 Options = ChainMap[str, Given]
-"""The options of each place, by the names of their parameters. The first place comes first."""
+"""The option values of each source, by parameter name. Sources with higher precedence come
+first."""
 
 
 class Choice(NamedTuple):
     """The parameters that together choose one cluster or one registry."""
 
     names: tuple[str, ...]
-    """Each has a name or an address. Within one place, the first of them counts."""
+    """The parameters that hold a name or an address. Within one source, the first of them
+    counts."""
     file: str
     """The parameter with a properties file, which may have an address, too."""
     dependents: tuple[str, ...]
-    """Their values are right only for the cluster for which they were written."""
+    """The parameters, such as credentials, whose values apply only to the cluster for which they
+    were written."""
 
 
 SECURITY: Final = ("tls", "ca", "user", "password_file")
@@ -73,17 +76,18 @@ SIDES: Final = (
 """The two clusters of `copy`."""
 
 REPLACES: Final = {"client_config": SECURITY, "save": SAVING, "save_read_only": SAVING}
-"""Options that replace these others of a later place, because they cannot be used together."""
+"""For each option, those that it overrides in a source of lower precedence, because they cannot be
+used together."""
 
 FOR_ALL_CLUSTERS: Final = {"down": "all", "forget": "missing"}
 """For a command, the flag with which it ignores -c."""
 
 _NOTES: Final = "kcluster.unused"
-"""Key in Click's `Context.meta` for the values that `explain` lists."""
+"""Key in Click's `Context.meta` for the values that `report_choice` lists."""
 
 
 def overruled(command: str, context: Any, typed: Mapping[str, Any]) -> set[str]:
-    """The parameters of `command` whose values from files and variables must not be used.
+    """Return the parameters of `command` whose values from files and variables must not be used.
 
     `typed` has the options of the command line. Raises UsageError when its -c could mean either
     side of `copy`.
@@ -146,13 +150,13 @@ def _options(command: str, context: Any, typed: Mapping[str, Any]) -> Options:
 
 
 def _later(given: Options, name: str, others: tuple[str, ...]) -> set[str]:
-    """The options among `others` that come from a later place than the option `name`."""
+    """Return those options in `others` whose source has lower precedence than that of `name`."""
     first = given.get(name)
     return {each for each in others if first and each in given and given[each].place < first.place}
 
 
 def _of_choice(given: Options, choice: Choice) -> set[str]:
-    """The parameters of `choice` that the three rules of this module leave unused."""
+    """Return the parameters of `choice` that the three rules of this module leave unused."""
     own = {n: given[n] for n in (*choice.names, choice.file, *choice.dependents) if n in given}
     if len({each.place for each in own.values()}) < 2:
         return set()
@@ -182,8 +186,8 @@ def _of_choice(given: Options, choice: Choice) -> set[str]:
 
 
 def _named(given: Mapping[str, Given], choice: Choice) -> Iterator[Given]:
-    """The names and addresses in one place, in the order in which they count. The address
-    in a properties file replaces a -c, unless that is typed."""
+    """Yield the cluster names and addresses in one source, in order of precedence. The address in a
+    properties file overrides -c, unless -c is on the command line."""
     names = [name for name in choice.names if name in given]
     is_weak = "cluster" in names and given["cluster"].place is not Place.COMMAND_LINE
     yield from (given[name] for name in names if name != "cluster" or not is_weak)
@@ -199,8 +203,8 @@ def _named(given: Mapping[str, Given], choice: Choice) -> Iterator[Given]:
 
 
 def _of_copy(given: Options) -> set[str]:
-    """In `copy`, -c stands for the side that no other option names. When both are named, it takes
-    the place of the one that comes from a later place."""
+    """Return the parameters of `copy` that stay unused. -c stands for the side that no other option
+    names. If both sides are named, it replaces the one whose source has lower precedence."""
     unused = {name for side in SIDES for name in _of_choice(given, side)}
     if (cluster := given.get("cluster")) is None:
         return unused

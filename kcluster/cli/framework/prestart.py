@@ -11,13 +11,13 @@ _started: Launch | None = None
 
 
 def launch() -> None:
-    """Start the supervisor now; `take` returns it later."""
+    """Start the supervisor now; `take_supervisor` returns it later."""
     global _started  # noqa: PLW0603 - there is one command line in a process
     _started = Launch()
 
 
 def take() -> Launch:
-    """The supervisor that `launch` has started; without one, a new one."""
+    """Return the supervisor that `launch_supervisor` has started, or else start a new one."""
     global _started
     started, _started = _started, None
     return started or Launch()

@@ -27,8 +27,8 @@ PREFIX: Final = "schema.registry."
 def of_cluster(
     cluster: str, url: str, security: ClientSecurity | str | None, given: Mapping[str, Any]
 ) -> RegistryClient | None:
-    """The registry of a local cluster. `security` is what the options say for its brokers, and
-    `given` has the values of the options --registry-..."""
+    """Return a client for the registry of a local cluster. `security` is what the options say for
+    its brokers, and `given` has the values of the options --registry-..."""
     if security is None and not given:
         return local_registry(cluster)
     security = security or local_security(cluster)[1]
@@ -39,8 +39,8 @@ def of_cluster(
 def named(
     given: Mapping[str, Any], own: str, settings: Mapping[str, str], file: str
 ) -> RegistryClient:
-    """The registry that `given` names, or else the one at `own`, which is the URL in the
-    `settings` of the properties file."""
+    """Return a client for the registry that the options in `given` name, or else for the one at
+    `own`, which is the URL in the `settings` of the properties file."""
     url = given.get("registry") or own
     is_for_it = not own or split_url(own)[0] == split_url(url)[0]
     security = _from_file(settings, file) if is_for_it else ClientSecurity()

@@ -1,8 +1,8 @@
 """Commands use this module to handle signals for a limited time.
 
-A command that handles a signal usually prints something before it ends. Its terminal may have
-stopped reading, as after a dropped ssh connection, and the command would then never end. So after
-a signal that asks for the end, this module gives up a terminal that does not read.
+A command that handles a signal usually prints something before it exits. Its terminal may have
+stopped reading, as after a dropped ssh connection, and the command would then never exit. So after
+a termination signal, this module stops writing to a terminal that does not read.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from typing import Final
 from kcluster.basics.signals import ENDING_SIGNALS
 
 STUCK_S: Final = 1.0
-"""After a signal, a terminal is given up when it has taken no output for so long."""
+"""After a signal, output to a terminal is abandoned once it has been blocked for this long."""
 POLL_S: Final = 0.2
 
 WAKE: Final = signal.SIGURG
@@ -51,9 +51,9 @@ def handling(
 
 @contextmanager
 def following(*, has_children: bool = False) -> Iterator[None]:
-    """Run a command that prints until it is ended. It can also be a decorator.
+    """Run a command that prints until it is terminated. It can also be a decorator.
 
-    If standard output is a terminal, the command ends when that is gone. A signal that ends it
+    If standard output is a terminal, the command exits when that is closed. A signal that ends it
     first raises KeyboardInterrupt, so that the command can restore the terminal. With
     `has_children`, signals also do that without a terminal, so that it can end its child processes.
     """
@@ -92,7 +92,8 @@ def following(*, has_children: bool = False) -> Iterator[None]:
 
 
 def _stop_waiting_for(terminals: list[int]) -> None:
-    """Give up those of these descriptors whose terminal is gone, and later those that are stuck."""
+    """Stop writing to these descriptors: at once if their terminal is closed, and otherwise as soon
+    as it blocks."""
     signal.signal(WAKE, lambda *_: None)
     for descriptor in terminals:
         if os.isatty(descriptor):
@@ -110,8 +111,9 @@ def _give_up_when_stuck(descriptor: int) -> None:
 
 
 def _give_up(descriptor: int) -> None:
-    """From now on notes are dropped. Results raise BrokenPipeError, as after `| head`, so that no
-    command commits a record that nobody has got."""
+    """Disconnect a descriptor from its terminal. Afterwards notes are dropped, and results raise
+    BrokenPipeError, as after `| head`, so that no command commits a record that nobody has
+    received."""
     if descriptor == 1:
         reader, writer = os.pipe()
         os.close(reader)

@@ -139,7 +139,8 @@ Schemas = Annotated[
 
 
 def cluster_arguments(context: typer.Context) -> dict[str, Any]:
-    """The arguments of `Cluster`, from the options that `up`, `run` and `test-app` share."""
+    """Return the arguments for `Cluster`, from the options that `up`, `run` and `test-app`
+    share."""
     given = context.params
     registry = has_registry(context, given["schema_registry"], given["schemas"])
     example = f"kcluster {context.info_name} --racks a,b,c"

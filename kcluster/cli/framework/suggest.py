@@ -59,7 +59,7 @@ class Candidate(NamedTuple):
     """A command line that the user may have meant."""
 
     name: Words
-    """The command, or a group."""
+    """The name of the command or command group."""
     rest: Words
     """The arguments before the first option."""
     tail: Words
@@ -106,8 +106,8 @@ class Commands(NamedTuple):
         return needed is None or any(given[name] for name in needed)
 
     def suggested(self, candidates: Sequence[Candidate]) -> Words:
-        """The first command line that is valid, if need be with other names of its options or with
-        an example. Without one, the help of the first command."""
+        """Return the first candidate that is valid, if necessary with renamed options or with
+        example arguments. If none is, return the command line for the help of the first one."""
         for name, rest, tail in candidates:
             own = renamed(tail, self.find(name).command)
             example = EXAMPLES.get(" ".join(name), "").split()
@@ -166,8 +166,8 @@ def _leading_options(arguments: Sequence[str]) -> tuple[Words, Words]:
 
 
 def _candidates(typed: Words, tail: Words, commands: Commands) -> Iterator[Candidate]:
-    """What the user may have meant, the most probable first. `typed` has the words before the first
-    option, `tail` the others."""
+    """Yield the commands that the user may have meant, the most probable first. `typed` has the
+    words before the first option, `tail` the others."""
     if typed[:1] == ["help"]:
         yield Candidate(typed[1:], [], ["--help"])
         return
@@ -212,7 +212,7 @@ def _candidates(typed: Words, tail: Words, commands: Commands) -> Iterator[Candi
 
 
 def _reordered(typed: Words) -> Words:
-    """The words with a verb and its noun in the order of kcluster: `topic create` for
+    """Return the words with a verb and its noun in the order of kcluster: `topic create` for
     `create topic` and `create-topic`, and `kill-broker` for `kill broker` and `broker kill`."""
     match typed:
         case ["broker", verb, *rest] | [verb, "broker", *rest] if f"{verb}-broker" in COMMANDS:
@@ -225,7 +225,7 @@ def _reordered(typed: Words) -> Words:
 
 
 def _own_verb(word: str, group: Any) -> str:
-    """The command of a group that has the same meaning as `word`; without one, the word itself."""
+    """Return the command of a group that means the same as `word`, or else the word itself."""
     same = next((verbs for verbs in VERBS if word in verbs), set())
     return next((name for name in group.commands if name in same), word)
 
@@ -252,7 +252,8 @@ def _similar(word: str, names: Collection[str]) -> str | None:
 
 
 def _script(typed: Words, tail: Words) -> Candidate | None:
-    """The equivalent of a command line for one of Kafka's scripts, such as `kafka-topics.sh`."""
+    """Return the kcluster command for a call of one of Kafka's scripts, such as
+    `kafka-topics.sh`."""
     if not typed:
         return None
     name = typed[0].rpartition("/")[2].removesuffix(".sh").removesuffix(".bat")
@@ -272,12 +273,13 @@ def _script(typed: Words, tail: Words) -> Candidate | None:
 
 
 def _positions(name: Words) -> tuple[str, ...]:
-    """The options of other tools whose value is an argument of this command."""
+    """Return the options of other tools whose value is a positional argument of this command."""
     return POSITIONS.get(name[0], ()) if name and name[-1] != "ls" else ()
 
 
 def _with_arguments(name: Words, tail: Words) -> Candidate:
-    """The command line in which the values of options such as `--topic` have become arguments."""
+    """Return the command line with the values of options such as `--topic` turned into
+    arguments."""
     positions = _positions(name)
     rest: Words = []
     others: Words = []
@@ -346,7 +348,7 @@ def unknown_option(option: str, arguments: Sequence[str], context: Any) -> Usage
 
 
 def _confirmed(name: Words, rest: Words, context: Any) -> Words:
-    """The command line with `--confirm NAME` in place of an option such as --yes."""
+    """Return the command line with `--confirm NAME` in place of an option such as --yes."""
     rest = [word for word in rest if word not in CONFIRMING]
     try:
         given = context.command.make_context(name[-1], list(rest), context.parent).params
@@ -384,7 +386,7 @@ def renamed(words: Words, command: Any) -> Words:
 
 
 def _own_name(option: str, command: Any) -> str | None:
-    """The command's own name for an option that it does not have.
+    """Return the command's own name for an option that it does not have.
 
     "" means that the option can be left out, None that no option is similar.
     """

@@ -1,5 +1,5 @@
-"""A table of plain text. A table of rich needs 2 ms of CPU time for each row, and rich itself 50 ms
-for its import. So it is imported only for tables that need it."""
+"""Lays out plain-text tables without Rich, which needs 50 ms for its import and 2 ms of CPU time
+for each row. Rich is imported only for tables that need it."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ GAP: Final = 2
 """Spaces between two columns."""
 
 CODES: Final = {"bold": "1", "dim": "2", "red": "31", "green": "32", "yellow": "33"}
-"""The words of styles, and what terminals call them."""
+"""The ANSI code for each word of a style."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,8 +28,8 @@ class Table:
     numbers: Sequence[str]
 
     def cells(self, width: int) -> list[tuple[str, str]] | None:
-        """All cells with the gaps and the ends of lines between them, as (text, style). None when
-        the table is wider than `width`, or has characters of unknown width."""
+        """Return all cells with the gaps and the ends of lines between them, as (text, style). None
+        when the table is wider than `width`, or has characters of unknown width."""
         lines = [[(column, "bold") for column in self.columns], *self.rows]
         widths = [max(len(text) for text, _ in cells) for cells in zip(*lines, strict=True)]
         is_plain = all(text.isascii() and text.isprintable() for line in lines for text, _ in line)
@@ -45,7 +45,8 @@ class Table:
         ]
 
     def text(self, width: int, *, has_styles: bool) -> str | None:
-        """The table as text, with the codes of a terminal for its styles. None as for `cells`."""
+        """Return the table as a string, with ANSI codes if `has_styles`. The result is None if that
+        of `layout_cells` is."""
         cells = self.cells(width)
         if cells is None:
             return None
@@ -70,7 +71,6 @@ class Table:
             yield Segment(text, styles.get(style))
 
     def of_rich(self) -> RichTable:
-        """Return this table as a table of Rich."""
         from rich.table import Table as RichTable
         from rich.text import Text
 

@@ -1,7 +1,7 @@
 """`kcluster consume --mask`: mask records with the rules and the checks of `kcluster copy`.
 
-The command may begin anywhere in a topic, also where the sample of the plan has none of its
-records. So each record is tried like one of the sample, before it is printed.
+The rules are first checked against a sample of each topic. The command may read records that this
+sample does not cover, so each record gets the same checks before it is printed.
 """
 
 from __future__ import annotations

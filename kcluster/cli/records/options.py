@@ -1,4 +1,4 @@
-"""Opens the connection of `produce` and `consume`, and words their errors for error codes."""
+"""Opens the connection of `produce` and `consume`, and turns error codes into messages."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from kcluster.errors import ErrorCode, InvalidInput, NotFound, UsageError
 
 @contextlib.contextmanager
 def reach(cluster: str, bootstrap: str | None) -> Iterator[Transport]:
-    """A connection to the brokers of a kcluster cluster, or of any Kafka at `bootstrap`."""
+    """Yield a connection to the brokers of a kcluster cluster, or of any Kafka at `bootstrap`."""
     with waiting.shown():
         transport = connection_options.target(cluster, bootstrap).reach()
         try:
@@ -26,7 +26,7 @@ def reach(cluster: str, bootstrap: str | None) -> Iterator[Transport]:
 def refusal(
     code: ErrorCode, message: str, topic: str, at: str, *, lacks_topic: bool = False, size: int = 0
 ) -> UsageError:
-    """Return the error to show for an error code. `at` is the result of `kafka.where`.
+    """Return the error to show for an error code. `at` is the result of `kafka.target_options`.
 
     UNKNOWN_TOPIC_OR_PARTITION is about the whole topic with `lacks_topic`, or without a message.
     `size` is the size of a batch with the refused record, if that is known."""

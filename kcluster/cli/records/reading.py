@@ -48,17 +48,17 @@ class Isolation(enum.StrEnum):
 
 @dataclass(eq=False)
 class Reading:
-    """What the command reads, and how many records it has printed."""
+    """The state of one `kcluster consume`: what it reads, and how many records it has printed."""
 
     topics: list[str]
     position: From
     at: str
-    """The result of `kafka.where`, for hints."""
+    """The options that select the cluster, such as " -c NAME", for the commands in hints."""
     write: Callable[[Sequence[ConsumerRecord]], None]
     limit: int | None
-    """The most records to print."""
+    """The maximum number of records to print."""
     rate: float | None
-    """The most records per second."""
+    """The maximum number of records per second."""
     _: KW_ONLY
     exits_at_end: bool
     isolation: Isolation
@@ -92,8 +92,8 @@ class Reading:
         return self.has_all or (self.exits_at_end and consumer.is_at_end)
 
     def allowance(self, timeout_ms: int) -> tuple[int, int | None]:
-        """The timeout and the limit of the next poll. The limit is 0 until the rate allows another
-        record, because a member still has to take part in rebalances."""
+        """Return the timeout and the record limit of the next poll. The limit is 0 until the rate
+        allows another record, because a member still has to take part in rebalances."""
         left = None if self.limit is None else self.limit - self._count
         if self.rate is None:
             return timeout_ms, left
@@ -193,7 +193,7 @@ class Reading:
 
 @contextmanager
 def signals() -> Iterator[list[int]]:
-    """A list that receives the number of the first SIGINT or SIGTERM, so that the command can
+    """Yield a list that receives the number of the first SIGINT or SIGTERM, so that the command can
     finish its work. A second signal raises KeyboardInterrupt."""
     received: list[int] = []
 

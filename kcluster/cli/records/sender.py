@@ -73,9 +73,9 @@ class Sender:
     """The settings of the producer."""
     topic: str
     at: str
-    """The result of `kafka.where`, for hints."""
+    """The options that select the cluster, such as " -c NAME", for the commands in hints."""
     rate: float | None
-    """The most records per second."""
+    """The maximum number of records per second."""
 
     def __post_init__(self) -> None:
         self._pause_s = 1 / self.rate if self.rate else 0.0
@@ -116,7 +116,8 @@ class Sender:
         self._outcome = TransactionOutcome.COMMITTED
 
     def read(self) -> bytes:
-        """The next chunk of the standard input; b"" at its end. Records are sent while waiting."""
+        """Return the next chunk of standard input, or b"" at its end. Records are sent while it
+        waits."""
         if sys.stdin is None:
             return b""
         descriptor = sys.stdin.fileno()
@@ -179,7 +180,8 @@ class Sender:
         self._report()
 
     def give_up(self) -> None:
-        """End after Ctrl-C. Records in flight may still be acknowledged for GIVE_UP_S."""
+        """Finish after Ctrl-C: wait up to GIVE_UP_S for the records in flight, and print the
+        result."""
         self._wait_for_in_flight()
         self._report()
         if self._acknowledged < self._sent or self.settings.transactional_id is not None:
@@ -200,8 +202,8 @@ class Sender:
         raise problem.reworded(why=f"line {failed.number}: {why}" if failed else why) from None
 
     def _transaction_failed(self, problem: ApiError) -> UsageError:
-        """The error for a transaction that could not begin or was not committed. The message of
-        `problem` says what has become of it."""
+        """Return the error for a transaction that could not begin or was not committed. The message
+        of `problem` says what has become of it."""
         if problem.code is ErrorCode.INVALID_TRANSACTION_TIMEOUT:
             return InvalidInput(
                 "the cluster allows no transaction with this timeout",
@@ -255,7 +257,7 @@ class Sender:
         return on_delivery
 
     def _so_far(self) -> str:
-        """How many records of this command were acknowledged, as a phrase."""
+        """Return a phrase that says how many records were acknowledged before an error."""
         if self.settings.transactional_id is not None:
             return f"transaction {self.settings.transactional_id} was aborted"
         if self._acknowledged < self._sent:

@@ -22,7 +22,7 @@ LOGGED_S: Final = 5.0
 """How often the progress is printed on a terminal, and elsewhere."""
 
 NAMED_MAX: Final = 8
-"""A line names at most so many topics or groups."""
+"""The maximum number of topics or groups that one line names."""
 
 INTERRUPTED: Final = "interrupted: the same command goes on, and gives the topics their retention"
 

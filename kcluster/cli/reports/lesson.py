@@ -1,4 +1,4 @@
-"""Carries out lessons as plain text, for use without the TUI and for screen readers."""
+"""Runs lessons as plain text, for use without the TUI and for screen readers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from kcluster.tools.learn.session import Session
 from kcluster.tui.widgets.lines import clean
 
 LINES_SHOWN: Final = 10
-"""At most so many lines of a step's commands are printed, the last ones."""
+"""Only this many last lines of the output of a step's commands are printed."""
 
 
 class Left(Exception):
@@ -39,7 +39,8 @@ class Talk:
         self._typed.put(None)
 
     def ask(self, question: str) -> str:
-        """What the user answers. Raises Left for `q` and at the end of the input."""
+        """Print the question, and return the user's answer. Raises CourseQuit for `q` and at the
+        end of the input."""
         for line in question.split("\n"):
             output.note(line)
         while (answer := self._answer()) is None:
@@ -47,7 +48,7 @@ class Talk:
         return answer
 
     def _answer(self) -> str | None:
-        """None when nothing was typed."""
+        """Return the next line that the user has typed, or None if there is none yet."""
         if self._typed.empty():
             return None
         answer = self._typed.get()
@@ -104,12 +105,12 @@ class Talk:
 
 
 def _number(answer: str, count: int) -> int:
-    """The number from 1 to `count` that the user has typed, or 0."""
+    """Return the number from 1 to `count` that the user has typed, or 0 for any other answer."""
     return next((number for number in range(1, count + 1) if answer == str(number)), 0)
 
 
 def carry_out(cluster: str, lessons: Sequence[CheckedLesson]) -> None:
-    """One lesson after the other, until the user leaves."""
+    """Run one lesson after another, until the user quits."""
     file = progress.path_of()
     course = Course(lessons, progress.load(file))
     with Session(cluster, course) as session:

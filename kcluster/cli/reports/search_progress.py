@@ -1,7 +1,8 @@
-"""Says on standard error how far `kcluster consume --grep` has looked.
+"""Prints the progress of `kcluster consume --grep` on standard error.
 
-It counts offsets, because the end of a log says nothing else. They are more than the records where
-compaction has left gaps, or markers have ended transactions.
+Progress is counted in offsets, because brokers report the end offset of a log, but not its number
+of records. There are more offsets than records where compaction has left gaps, or where transaction
+markers use up offsets.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ NAMED_MAX = 8
 
 
 class Grep:
-    """A search of the command, and its progress."""
+    """Runs the search of `consume --grep`, and prints its progress."""
 
     _consumer: Consumer
 
@@ -44,7 +45,8 @@ class Grep:
         self._deleted = 0
         """How many offsets were deleted before the search reached them."""
         self._progress: dict[TopicPartition, Progress] = {}
-        """How far the matches are printed. Ctrl-C may come when the consumer is further."""
+        """The position in each partition up to which matches have been printed. At Ctrl-C, the
+        consumer may already be further."""
         self._is_terminal = sys.stderr.isatty()
         self._every_s = LIVE_S if self._is_terminal else LOGGED_S
         self._due = time.monotonic() + self._every_s
@@ -53,7 +55,8 @@ class Grep:
 
     @contextmanager
     def searching(self, consumer: Consumer) -> Iterator[None]:
-        """Let the consumer search. However that ends, print how far it has come."""
+        """Make the consumer search during the `with` block, and print how far it got, even after an
+        error."""
         self._consumer = consumer
         consumer.search(self._text, ignores_case=self._ignores_case, decode=self._decoder)
         try:

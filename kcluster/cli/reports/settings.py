@@ -28,7 +28,8 @@ TIME_UNITS = {"seconds": "s", "minutes": "m", "hours": "h", "days": "d"}
 
 
 def print_configs(kind: str, name: str, configs: Iterable[Config], output_format: Format) -> None:
-    """`kind` is topic or group."""
+    """Print the configs of a topic or a group, each with its source. `kind` is "topic" or
+    "group"."""
     rows = [
         {
             "name": each.name,
@@ -64,13 +65,13 @@ def alter_configs(
 
 
 def as_options(pairs: Mapping[str, str]) -> str:
-    """The -X options for a hint, each after a space."""
+    """Return these configs as -X options for a hint, each after a space."""
     return "".join(f" -X {quoted(f'{key}={value}')}" for key, value in pairs.items())
 
 
 def corrected(kind: str, pairs: Mapping[str, str], removed: Sequence[str], error: ApiError) -> str:
-    """The options for a hint after `error`, with what the user probably meant in place of invalid
-    settings: ` -X retention.ms=86400000` for retention=1d. "" if that is not clear.
+    """Return the options for a hint after `error`, with what the user probably meant in place of
+    invalid settings: ` -X retention.ms=86400000` for retention=1d. "" if that is not clear.
 
     `kind` is topic or group. `removed` has the keys of --delete."""
     if error.code is not ErrorCode.INVALID_CONFIG:
@@ -91,8 +92,9 @@ def _definitions(kind: str) -> Mapping[str, Definition]:
 def _corrections(
     key: str, value: str, known: Mapping[str, Definition]
 ) -> Iterator[tuple[str, str]]:
-    """The valid settings that `key=value` may stand for; the first is itself if it is valid. A unit
-    is never guessed, because a retention of 7 ms in place of 7 days would delete all records."""
+    """Yield the valid settings that `key=value` may stand for; the first is itself if it is valid.
+    A unit is never guessed, because a retention of 7 ms in place of 7 days would delete all
+    records."""
     from difflib import get_close_matches
 
     key = re.sub("[-_]", ".", key.lower())

@@ -1,4 +1,4 @@
-"""The `group` commands and `kcluster why` print these parts only for share groups."""
+"""Prints the details of share groups for the `group` commands and `kcluster why`."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ RANGES_SHOWN: Final = 10
 
 
 def in_flight(cluster: str, group: str | None = None) -> dict[str, InFlight]:
-    """The records in flight in a running cluster of this machine, by the name of the group."""
+    """Return the records in flight in a running local cluster, by the name of the share group."""
     with connect(cluster) as control, BusClient() as servers:
         return shares.in_flight(control, servers, group)
 
 
 def dead_letters(cluster: str, group: str, states: InFlight) -> list[DeadLetters]:
-    """Where the archived records of a group went, as far as the journal knows, the oldest first.
-    The journal is read only for a group that has a dead-letter topic."""
+    """Return the dead letters of a group's archived records that the event journal has, the oldest
+    first. The journal is read only for a group that has a dead-letter topic."""
     if not any(each.dead_letter_topic for each in states.values()):
         return []
     from kcluster.observe import rebalances, redeliveries
@@ -60,7 +60,7 @@ def print_dead_letters(cluster: str, group: str, states: InFlight, *, is_wide: b
 
 
 def warn_of_lost_letters(admin: Admin, topic: str) -> None:
-    """Warn if the brokers would give up each dead letter for this topic."""
+    """Warn if the brokers would drop the dead letters for this topic instead of writing them."""
     try:
         broker = admin.configs(str(admin.cluster().brokers[0].id), "broker")
         is_enabled = _takes_dead_letters(admin, topic)

@@ -18,7 +18,8 @@ from kcluster.wire.bus.control import Up
 
 
 def print_plan(description: Description) -> None:
-    """Raises the UsageError with which `up` would end, as far as that is known in advance."""
+    """Print what `kcluster up` would do. Raises the UsageError with which `up` would fail, as far
+    as that is known in advance."""
     name, content, place = description.name, description.content, description.place
     request = checked_request(msgspec.convert(description.request(), Up))
     recorded, expected = read_cluster(place), description.expected()

@@ -1,4 +1,4 @@
-"""`kcluster group describe` and `kcluster group members` print these parts of a streams group."""
+"""Prints the details of streams groups for `kcluster group describe` and `group members`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from kcluster.client_core.results import Group, Tasks
 
 
 def print_tasks(group: Group) -> None:
-    """Print the tasks of each member. The threads of a process stand together."""
+    """Print the tasks of each member. The threads of a process are listed together."""
     rows = []
     for each in sorted(group.members, key=lambda member: member.process_id or ""):
         own, target = each.tasks or Tasks(), each.target_tasks or Tasks()
@@ -31,7 +31,8 @@ def print_tasks(group: Group) -> None:
 
 
 def _text(own: Sequence[str], target: Sequence[str]) -> str:
-    """The tasks, and after an arrow those that the member will have, if they are others."""
+    """Return the current tasks of a member and, if its target tasks differ, those after an
+    arrow."""
     if own == target:
         return " ".join(own)
     return f"{' '.join(own) or 'none'} -> {' '.join(target) or 'none'}"

@@ -35,7 +35,8 @@ NOT_REPEATED = ("output_format", "progress")
 
 
 def store_report(report: Report, cluster: str, bootstrap: str | None, command: str) -> Report:
-    """The report with the command that repeats the run. It is stored for `chaos report`."""
+    """Add the command that repeats the run to the report, store the report for `chaos report`, and
+    return it."""
     import msgspec
 
     from kcluster.tools.chaos.reports import last_verdict
@@ -47,7 +48,7 @@ def store_report(report: Report, cluster: str, bootstrap: str | None, command: s
 
 
 def command_of(context: typer.Context, **further: object) -> str:
-    """The command line of this command, with the options that the user has set in any way.
+    """Return the command line of this command, with the options that the user has set in any way.
 
     `further` has options that were chosen at random, such as a seed.
     """

@@ -19,7 +19,8 @@ REPEATED_S = 10.0
 the same reason."""
 
 _printed: set[str] = set()
-"""Reasons that `say` has printed; a warning with one of them as its argument is dropped."""
+"""Reasons that `print_reason` has printed; a warning with one of them as its argument is
+dropped."""
 
 
 def say(reason: str, more: str = "") -> None:

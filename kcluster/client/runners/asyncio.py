@@ -31,7 +31,7 @@ class AsyncRunner(Runner):
     which it is created."""
 
     def _connect(self) -> Transport:
-        """Begin to connect; `_connected` waits for the result."""
+        """Start to connect. `_wait_until_connected` waits for the result."""
         return self._target.begin()
 
     def _open(self, transport: Transport) -> None:
@@ -129,7 +129,7 @@ class AsyncRunner(Runner):
                     raise refused(transport)
         except Exception as failure:  # `_wait` raises it in the methods that wait
             if isinstance(failure, AuthenticationFailed) and not is_connecting:
-                # The client goes on: other brokers may accept it, or this one after a change.
+                # The client keeps running: other brokers may accept it, or this one after a change.
                 self._refusal = failure
             else:
                 self._failure = failure

@@ -41,12 +41,12 @@ STEP_MS_MAX = 500
 """A step waits no longer than this, so that Ctrl-C and deadlines are handled in time."""
 
 RESPONSE_OBJECTS_MAX = 4_000_000
-"""Array elements of a response. Metadata has seven for each partition with three replicas."""
+"""Most array elements in a response. Metadata has seven for each partition with three replicas."""
 
 
 @dataclass(frozen=True, slots=True)
 class Arrived:
-    """A response frame, without length prefix."""
+    """A response that a `Transport` has received. The frame has no length prefix."""
 
     broker_id: int
     frame: bytes | memoryview
@@ -70,7 +70,7 @@ class Transport(Protocol):
         ...
 
     def brokers(self) -> list[int]:
-        """Ids of the brokers that can be reached before Metadata has named others."""
+        """Return the ids of the bootstrap brokers, which are known before any Metadata response."""
         ...
 
     def learn(self, broker_id: int, host: str, port: int) -> None:
@@ -87,8 +87,8 @@ class Transport(Protocol):
         ...
 
     def why_lost(self, broker_id: int) -> str:
-        """Why `send` returned False or a connection was reported as lost, in words that name the
-        address. Empty when the reason is not known."""
+        """Explain why `send` returned False or a connection was lost, in a text that names the
+        address. It is empty when the reason is not known."""
         ...
 
     def wait(self, timeout_ms: int) -> list[Arrived | Lost]:
@@ -113,12 +113,12 @@ class SharedTransport(Transport, Protocol):
     may bring transports without these methods."""
 
     def wake(self) -> None:
-        """End the current or the next `wait` at once. Any thread may call this."""
+        """Make the current or the next `wait` return at once. Any thread may call this."""
         ...
 
     def abandon(self) -> None:
-        """In a forked child process: close the descriptors that belong to the parent, so that its
-        connections go on."""
+        """Close the inherited descriptors in a forked child process, without ending the parent's
+        connections."""
         ...
 
 
@@ -141,7 +141,8 @@ class Driver:
         on_unsupported: OnUnsupported | None = None,
         logs_waits: bool = True,
     ) -> None:
-        """See `Negotiation` for `on_unsupported`, and LOGGER for `logs_waits`."""
+        """`on_unsupported` is passed to `Negotiation`. With `logs_waits`, long waits are logged to
+        LOGGER."""
         self._logs_waits = logs_waits
         self.lock = threading.RLock()
         self._core = core
@@ -163,7 +164,7 @@ class Driver:
         return clock.monotonic_ns() // 1_000_000
 
     def next_deadline_ms(self) -> int | None:
-        """When `step` has to be called at the latest, even if no response arrives."""
+        """Return when `step` has to be called at the latest, even if no response arrives."""
         return self._core.next_deadline()
 
     def wake(self) -> None:
@@ -172,7 +173,7 @@ class Driver:
             self._shared.wake()
 
     def abandon(self) -> None:
-        """This is the copy of a driver in a forked child process."""
+        """Close the inherited connections of this driver in a forked child process."""
         if self._shared is not None:
             self._shared.abandon()
 

@@ -1,4 +1,4 @@
-"""Keeps the exception of a signal handler, such as KeyboardInterrupt, out of the client's code.
+"""Defers exceptions of signal handlers, such as KeyboardInterrupt, until they are safe to raise.
 
 Python raises it between any two lines. In the middle of a step, that would lose a request, a
 response or a record. So while a client is open, each handler of ENDING_SIGNALS is wrapped:
@@ -34,15 +34,17 @@ F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
 
 HELD_S_MAX: Final = 1.0
-"""When an exception has been held for this time, that of the next signal is raised anywhere."""
+"""Once an exception has been deferred for this long, the next signal raises its exception at
+once."""
 
 HELD: Final[list[tuple[BaseException, float]]] = []
-"""The exception that waits, if there is one, and the monotonic time of its signal."""
+"""The deferred exception, if there is one, and the monotonic time of its signal."""
 
 
 class Interruptible(Protocol):
     def _wake(self) -> None:
-        """An exception is held: have `raise_held` called soon. Called in a signal handler."""
+        """Arrange for `raise_deferred` to be called soon. A signal handler calls this after it has
+        deferred an exception."""
 
 
 _shielded: Final[set[CodeType]] = set()
@@ -56,17 +58,21 @@ _handlers: list[object] = []
 
 
 def shielded(function: F) -> F:
-    """Hold exceptions while this function runs. It has to call `leave_shield` at its end if HELD is
-    not empty. `uninterrupted` does that for functions that can afford another call."""
+    """Decorate a function, so that exceptions of signal handlers are deferred while it runs.
+
+    The function has to call `leave_shield` at its end if HELD is not empty. `uninterrupted` does
+    that for functions that can afford another call.
+    """
     _shielded.add(function.__code__)
     return function
 
 
 def uninterrupted(method: F, arguments: Arguments | None = None) -> F:
-    """Decorates a method or a coroutine, so that it is shielded.
+    """Decorate a method or a coroutine, so that Ctrl-C is deferred until it waits or returns.
 
-    When a held exception takes the place of the result of a method `name`, the method
-    `_give_back_name` of the object gets that result, if there is such a method."""
+    If the deferred exception is raised in place of the result of a method `name`, the result is
+    passed to the object's method `_give_back_name`, if it has one.
+    """
     give_back = f"_give_back_{method.__name__.strip('_')}"
 
     @functools.wraps(method)
@@ -100,13 +106,14 @@ def uninterrupted(method: F, arguments: Arguments | None = None) -> F:
 
 
 def public(method: F) -> F:
-    """Decorates a method, so that it is `uninterrupted` and has its arguments `checked`."""
+    """Decorate a public client method, so that its arguments are checked (`checked`) and Ctrl-C is
+    deferred (`uninterrupted`)."""
     return uninterrupted(method, Arguments(method, method.__name__, has_self=True))
 
 
 def leave_shield(result: T, give_back: Callable[[T], None] | None = None) -> T:
-    """Raise the held exception, if the caller is the outermost shielded function of the main
-    thread. `give_back` then gets the result. Otherwise this returns the result."""
+    """Raise the deferred exception if the caller is the outermost shielded function of the main
+    thread, after passing the result to `give_back`. Otherwise return the result."""
     if _is_main_thread() and not _is_shielded(sys._getframe(1).f_back):
         if give_back is not None:
             give_back(result)
@@ -115,7 +122,7 @@ def leave_shield(result: T, give_back: Callable[[T], None] | None = None) -> T:
 
 
 def raise_held() -> None:
-    """In the main thread, raise the held exception if there is one."""
+    """Raise the deferred exception, if there is one and this is the main thread."""
     if HELD and _is_main_thread():
         raise HELD.pop()[0]
 
@@ -142,7 +149,8 @@ def _is_main_thread() -> bool:
 
 
 class _Wrapper:
-    """A signal handler that calls another one, and holds its exception in shielded functions."""
+    """A signal handler that calls the program's handler, and defers its exception while a shielded
+    function runs."""
 
     def __init__(self, handler: Callable[[int, FrameType | None], object]) -> None:
         self.handler = handler
@@ -163,7 +171,8 @@ class _Wrapper:
 
 
 def wrap_handlers() -> None:
-    """Wrap the handlers that the program has set since the last call. Only the main thread can."""
+    """Wrap the signal handlers that the program has set since the last call. This does nothing
+    outside the main thread."""
     get = _signal.getsignal
     handlers = [get(SIGINT), get(SIGTERM), get(SIGHUP)]  # a loop would take longer
     if handlers == _handlers or not (_clients and _is_main_thread()):
@@ -184,7 +193,7 @@ def opened(client: Interruptible) -> None:
 
 
 def closed(client: Interruptible) -> None:
-    """After the last client, the program has its own handlers again."""
+    """Forget a closed client. After the last one, restore the program's own signal handlers."""
     _clients.pop(id(client), None)
     if not _clients and _is_main_thread():
         _handlers.clear()

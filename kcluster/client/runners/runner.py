@@ -1,13 +1,13 @@
-"""How a method of a public client waits: written once, for threads and for asyncio.
+"""The base class of all clients. Methods that wait are written once, for threads and asyncio.
 
 Each method that waits is a generator that yields the longest time to wait:
 
-    class ConsumerCalls(Runner):
+    class ConsumerBase(Runner):
         def _waiting_poll(self, ...) -> Waiting[list[ConsumerRecord]]:
             yield 100                             # wait until something happens, at most 100 ms
 
 `threads.BlockingRunner` and `asyncio.AsyncRunner` run these generators. The package
-`generated` has the method `poll` and the coroutine `poll` that hand this one to them.
+`generated` has the method `poll` and the coroutine `poll` that pass this generator to them.
 """
 
 from __future__ import annotations
@@ -34,13 +34,13 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 Waiting = Generator[float, None, T]
-"""A method that waits. It yields the longest time to wait, in ms, and is continued when something
-has happened or that time has passed. Its return value is the result of the method. It may use the
-state machine freely, because no other thread does at the same time."""
+"""The return type of a client method that waits. It yields the longest time to wait, in ms, and is
+continued when something has happened or that time has passed. Its return value is the result of the
+method. It may use the state machine freely, because no other thread does at the same time."""
 
 CALLBACKS: Final = -1.0
-"""Yielded in place of a time: call the callbacks of the program that are due now. Other threads may
-use the client meanwhile, and so may the callbacks."""
+"""A waiting method yields this in place of a time, to have the program's pending callbacks run.
+Other threads may use the client meanwhile, and so may the callbacks."""
 
 
 class OldNames(TypedDict, total=False):
@@ -58,8 +58,8 @@ class Runner(OfOneProcess):
     methods, such as `ConsumerCalls`. The second, `BlockingRunner` or `AsyncRunner`, waits."""
 
     _core: Any
-    """The state machine, a `Core`. If it has a method `unsupported`, that gets the requests which
-    a broker does not support."""
+    """The `ClientStateMachine`. If it has a method `unsupported`, that gets the requests which a
+    broker does not support."""
 
     def __init__(self, target: Target, make_core: Callable[[list[int]], Core]) -> None:
         """Connect. `make_core` gets the ids of the brokers that can be reached."""
@@ -81,18 +81,18 @@ class Runner(OfOneProcess):
         raise NotImplementedError
 
     def _send_soon(self) -> None:
-        """The program has changed what the state machine wants to send."""
+        """Arrange for new requests of the state machine to be sent soon, without waiting."""
         raise NotImplementedError
 
     def _close(self) -> None:
         raise NotImplementedError
 
     def _wake(self) -> None:
-        """See `interrupts.Interruptible`."""
+        """Interrupt the wait for sockets. See `interrupts.Interruptible`."""
         self._driver.wake()
 
     def _call_back(self) -> None:
-        """Call the callbacks of the program that are due. For subclasses."""
+        """Run the program's pending callbacks. Subclasses override this."""
 
     def _now_ms(self) -> int:
         return self._driver.now_ms()
@@ -140,7 +140,7 @@ class Timeout(Deadline):
     _has_waited = False
 
     def wait_ms(self) -> float:
-        """The time that the method yields."""
+        """Return the time to wait next, in ms, and record that the method has waited."""
         self._has_waited = True
         return self.left_ms
 

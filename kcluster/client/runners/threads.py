@@ -6,7 +6,7 @@
 The thread that *drives* sends, receives, and waits for the sockets. There is one at a time, and
 only it uses the transport. While it waits, other threads can use the state machine, and they wake
 it when they have added something to send. So a thread that waits for a result holds up no other,
-and a program with one thread pays for no change of threads.
+and a program with one thread pays for no thread switches.
 
 The background thread sends what is due when the program is busy with other work: batches after
 `linger_ms`, repeated requests, and the heartbeats of a group member. It starts when there is such
@@ -39,14 +39,15 @@ compete with them for the interpreter."""
 NEVER_MS: Final = 1 << 62
 
 BACKGROUND: Final = 0
-"""Stands for the background thread in place of a thread's id."""
+"""The thread id that stands for the background thread."""
 
 
 class BlockingRunner(Runner):
     """The base class of clients whose methods block. Any number of threads can use it."""
 
     _needs_background = True
-    """Whether something has to be done while no method of this client runs."""
+    """Whether the client has work to do between calls of its methods, and so needs a background
+    thread."""
 
     def _connect(self) -> Transport:
         return self._target.reach()
@@ -60,11 +61,12 @@ class BlockingRunner(Runner):
         self._driven_by: int | None = None
         """The id of the thread that drives, if any, or BACKGROUND."""
         self._steps = 0
-        """The number of steps that this thread is in. A signal handler can begin a second one."""
+        """The nesting depth of the driving thread's steps. A signal handler can begin a second
+        one."""
         self._stepped_ms = 0
         """When a thread other than the background thread last drove, or wanted to."""
         self._background_at_ms = NEVER_MS
-        """When the background thread looks at the state machine, unless it is woken before."""
+        """When the background thread next checks the state machine, unless it is woken before."""
         self._alone_until_ms = NEVER_MS
         """Before this time, a new record has to wake a thread, because none would send it soon."""
         self._background: _Background | None = None
@@ -104,8 +106,9 @@ class BlockingRunner(Runner):
                     self._hand_over()
 
     def _drives(self, timeout_ms: float) -> bool:
-        """Whether this thread drives now. If another thread does, wait for its next step. The
-        caller holds the lock. Raises UsageError when this client is closed."""
+        """Return True if this thread becomes the one that does the I/O. Otherwise wait for the next
+        step of the thread that does. The caller holds the lock. Raises UsageError if the client is
+        closed."""
         if self._is_closed:
             raise self._closed()
         self._raise_failure()
@@ -127,8 +130,8 @@ class BlockingRunner(Runner):
             raise failure
 
     def _takes_over(self) -> bool:
-        """Whether this thread drives from now on, because no other one does. The caller holds the
-        lock."""
+        """Make this thread the one that does the I/O, unless another one does, and return whether
+        that succeeded. The caller holds the lock."""
         self._stepped_ms = self._now_ms()
         me = threading.get_ident()
         if self._driven_by not in (None, me):
@@ -138,7 +141,7 @@ class BlockingRunner(Runner):
         return True
 
     def _step(self, timeout_ms: int) -> None:
-        """Drive for one step. The caller has taken over."""
+        """Run one step of the driver. The caller must have succeeded in `_try_become_driver`."""
         try:
             self._driver.step(timeout_ms)
         finally:
@@ -166,7 +169,7 @@ class BlockingRunner(Runner):
     # --- the background thread
 
     def _hand_over(self) -> None:
-        """This thread has ended a method: have another one do what is due from now on. The caller
+        """Leave the pending I/O to another thread, because this one is leaving a method. The caller
         holds the lock."""
         if self._driven_by is not None:
             # That thread comes here, too, when it ends its method.
@@ -179,8 +182,8 @@ class BlockingRunner(Runner):
                 self._alone_until_ms = self._background_at_ms - QUIET_MS
 
     def _look_soon(self) -> None:
-        """Have the driving thread or the background thread look at the state machine now, because
-        something is due earlier than it knows."""
+        """Wake the driving thread or the background thread, because something is due earlier than
+        it expects."""
         wrap_handlers()
         with self._lock:
             self._alone_until_ms = 0
@@ -193,15 +196,16 @@ class BlockingRunner(Runner):
             self._background.bell.put(self)
 
     def _due_ms(self) -> int:
-        """When to drive at the latest, while no thread is in a method."""
+        """Return when the background thread has to do I/O at the latest, if no other thread
+        does."""
         if self._driver.awaits_response:
             return self._stepped_ms + QUIET_MS
         deadline_ms = self._driver.next_deadline_ms()
         return NEVER_MS if deadline_ms is None else max(deadline_ms, self._stepped_ms + QUIET_MS)
 
     def _attend(self) -> float | None:
-        """Drive as long as something is due and no other thread wants to. Called by the background
-        thread. Returns the time until the next call in seconds; None to wait for the bell."""
+        """Do I/O in the background thread while something is due and no other thread wants to.
+        Return the seconds until the next call, or None to sleep until the thread is woken."""
         while True:
             with self._lock:
                 now_ms = self._now_ms()
@@ -231,7 +235,7 @@ class BlockingRunner(Runner):
     # --- the end
 
     def _ensure_usable(self) -> None:
-        """Raise an error if this client is closed. If it is a copy, connect again."""
+        """Raise UsageError if this client is closed. In a forked child process, connect again."""
         if self._is_copy:
             self._begin_anew()
         elif self._is_closed:
@@ -272,8 +276,8 @@ class BlockingRunner(Runner):
         self._lock = threading.RLock()
 
     def _begin_anew(self) -> None:
-        """A child process uses its copy of this client: connect again. Raises UsageError when the
-        program has brought the transport, because both processes would use it."""
+        """Connect again, because a forked child process uses this client. Raises UsageError if the
+        program supplied the transport, because both processes would use it."""
         if isinstance(self._target.where, Transport):
             raise not_here(self)
         with self._lock:
@@ -282,7 +286,7 @@ class BlockingRunner(Runner):
 
 
 class OneThreadRunner(BlockingRunner):
-    """The base class of consumers, whose methods only one thread at a time can wait in."""
+    """The base class of clients that only one thread at a time can use, which are the consumers."""
 
     def _open(self, transport: Transport) -> None:
         super()._open(transport)

@@ -1,7 +1,7 @@
 """Applies a `ClientSecurity` to the connections of a client: the TLS handshake and authentication.
 
-    Access(security).encrypted(socket, host)   the socket with TLS, on which the handshake is due
-    Access(security).sasl_exchange()           the requests with which a connection begins
+    ConnectionSecurity(security).wrap_socket(socket, host)   adds TLS, without the handshake
+    ConnectionSecurity(security).sasl_exchange()             the first requests of a connection
 
 `secure_tcp` uses it without blocking, and `open_socket` for programs that have a plain socket.
 """
@@ -46,7 +46,7 @@ REASONS: Final = {
         UNKNOWN_CA, "its certificate was not issued by an authority that this client trusts"
     ),
 }
-"""The reasons for OpenSSL's codes of failed verifications, X509_V_ERR_..."""
+"""The error texts for OpenSSL's certificate verification codes (X509_V_ERR_...)."""
 
 OTHER_HOST: Final = (62, 64)
 """X509_V_ERR_HOSTNAME_MISMATCH and X509_V_ERR_IP_ADDRESS_MISMATCH."""
@@ -61,23 +61,23 @@ ALERTS: Final = {
     "CERTIFICATE_EXPIRED": "the client certificate has expired",
     "PROTOCOL_VERSION": "it speaks only other versions of TLS",
 }
-"""What a broker means by the alerts of TLS, by the ends of their names in OpenSSL."""
+"""The meaning of each TLS alert of a broker, keyed by the end of the alert's name in OpenSSL."""
 
 
 def _alert(error: ssl.SSLError) -> str:
-    """What the broker means by its alert; "" if the error is none of ALERTS."""
+    """Return the meaning of the broker's TLS alert, or "" if the error is not in ALERTS."""
     reason = error.reason or ""
     return next((ALERTS[ending] for ending in ALERTS if reason.endswith(ending)), "")
 
 
 class TlsSocket(ssl.SSLSocket):
-    """Without blocking, it raises the same errors as a plain socket."""
+    """A TLS socket that raises the same errors as a plain socket in non-blocking mode."""
 
     problem: ssl.SSLError | None = None
     """The alert with which the broker has refused this client, if it has."""
 
     def send(self, data: Any, flags: int = 0) -> int:
-        """Send as much as the socket takes, in several records."""
+        """Send as many bytes as the socket accepts, in several TLS records."""
         view, sent = memoryview(data), 0
         try:
             while sent < len(view):
@@ -92,7 +92,7 @@ class TlsSocket(ssl.SSLSocket):
         return sent
 
     def recv_into(self, buffer: Any, nbytes: int | None = None, flags: int = 0) -> int:
-        """Receive what there is, of several records if the socket does not block."""
+        """Receive the available bytes. A non-blocking socket reads several TLS records at once."""
         view, got = memoryview(buffer), 0
         try:
             while got < len(view):
@@ -112,7 +112,7 @@ class TlsSocket(ssl.SSLSocket):
 
 
 class Access:
-    """What all connections of a client share."""
+    """The TLS context and the SASL settings that all connections of a client share."""
 
     def __init__(self, security: ClientSecurity) -> None:
         """Raises UsageError when a certificate or key cannot be read."""
@@ -131,15 +131,15 @@ class Access:
         return self._security.user
 
     def encrypted(self, opened: socket.socket, host: str) -> ssl.SSLSocket:
-        """The socket with TLS. The caller does the handshake."""
+        """Wrap the socket with TLS. The caller does the handshake."""
         assert self._context is not None
         return self._context.wrap_socket(
             opened, server_hostname=host.rstrip("."), do_handshake_on_connect=False
         )
 
     def sasl_exchange(self) -> SaslExchange | None:
-        """A new SASL exchange; None if this client has no user. Raises UsageError when the file
-        with its token cannot be read."""
+        """Return a new SASL exchange, or None if this client has no user. Raises UsageError when
+        the file with its token cannot be read."""
         given = self._security
         if not given.signs_in:
             return None
@@ -155,7 +155,8 @@ class Access:
         return SaslExchange(credentials, secrets.token_urlsafe(24), "kcluster")
 
     def accepts(self, other: OtherMechanism) -> bool:
-        """Whether the next authentication can use one of the mechanisms that the broker offers."""
+        """Switch to one of the SASL mechanisms that the broker offers. Return whether that is
+        possible."""
         chosen = choose(other.offered, is_encrypted=self.is_encrypted)
         if self._security.mechanism or chosen in ("", other.wanted):
             return False
@@ -164,7 +165,7 @@ class Access:
 
 
 def not_accepted(address: tuple[str, int], error: Exception, user: str) -> AuthenticationFailed:
-    """The error for a broker and a client that do not accept each other."""
+    """Build the error for a failed TLS handshake or SASL authentication with this broker."""
     at = address_text(*address)
     if isinstance(error, OtherMechanism | Refused):
         what = f"{at} refuses user {user}" if user else f"{at} refuses the token"
@@ -255,7 +256,7 @@ def _no_password() -> str:
 
 
 def file_text(given: str, what: str) -> str:
-    """The text of a file, or `given` itself if it is PEM."""
+    """Return `given` itself if it is PEM, and otherwise the text of the file that it names."""
     if PEM in given:
         return given
     try:
@@ -277,9 +278,9 @@ def _unusable(given: str, what: str, error: Exception) -> UsageError:
 def open_socket(
     address: tuple[str, int], security: ClientSecurity | None, timeout_s: float
 ) -> socket.socket:
-    """A blocking connection to a broker, on which any request can be sent. Each step may take
-    `timeout_s`. Raises OSError when the broker cannot be reached, and AuthenticationFailed when the
-    two do not accept each other."""
+    """Open a blocking connection to a broker, with TLS and authentication done. Each step may take
+    `timeout_s`. Raises OSError if the broker cannot be reached, and AuthenticationFailed if the
+    handshake or the authentication fails."""
     access = Access(security) if security is not None else None
     while True:
         sasl = access.sasl_exchange() if access is not None else None
@@ -298,7 +299,8 @@ def open_socket(
 def secured(
     opened: socket.socket, host: str, access: Access, sasl: SaslExchange | None
 ) -> socket.socket:
-    """Do the TLS handshake and this authentication on a blocking socket, which an error closes."""
+    """Do the TLS handshake and the SASL authentication on a blocking socket. An error closes the
+    socket."""
     try:
         if access.is_encrypted:
             opened = encrypted = access.encrypted(opened, host)

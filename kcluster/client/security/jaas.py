@@ -21,7 +21,7 @@ WITH_PASSWORD: Final = {
 """The modules with a user and a password, and their full names in Kafka."""
 
 _WORD: Final = re.compile(r"[A-Za-z_$\xa0-\U0010ffff][0-9A-Za-z_$.\xa0-\U0010ffff-]*")
-"""What Java takes without quotes."""
+"""The words that Java accepts without quotes."""
 _TOKEN: Final = re.compile(
     r"""\s+ | /\*.*?\*/ | /[^\n]*                     # between tokens; each / begins a comment
     | "(?P<double>(?:\\.|[^"\\\n])*)" | '(?P<single>(?:\\.|[^'\\\n])*)'
@@ -37,7 +37,7 @@ _LETTERS: Final = {
 @dataclass(frozen=True, slots=True)
 class Login:
     module: str
-    """The name of its class."""
+    """The class name of the login module."""
     options: dict[str, str]
 
     @property
@@ -46,8 +46,8 @@ class Login:
 
 
 def parse(text: str, warn: Callable[[str], None]) -> Login:
-    """Raises ValueError. Calls `warn` with each reason for which only Java would refuse the text.
-    No message contains a value."""
+    """Parse a value of `sasl.jaas.config`, or raise ValueError. `warn` is called with each reason
+    for which only Java would refuse the text. No message contains a value."""
     tokens = _tokens(text, warn)
     if not tokens:
         raise ValueError("it is missing or empty")
@@ -72,7 +72,7 @@ def parse(text: str, warn: Callable[[str], None]) -> Login:
 
 
 def _tokens(text: str, warn: Callable[[str], None]) -> list[tuple[str, bool]]:
-    """Words and values, and whether each is one of the marks ; and =."""
+    """Split the text into tokens, each with a flag that says whether it is `;` or `=`."""
     found, position = [], 0
     while position < len(text):
         token = _TOKEN.match(text, position)

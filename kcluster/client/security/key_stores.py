@@ -1,7 +1,7 @@
 """Reads certificates and keys from what Java calls trust stores and key stores.
 
 The kind of a file is recognized by its content, whatever `ssl.truststore.type` says. Where Java
-would refuse the settings, the functions here call `warn` with the reason, and go on.
+would refuse the settings, the functions here call `warn` with the reason, and continue.
 
 Source: org.apache.kafka.common.security.ssl.DefaultSslEngineFactory of Apache Kafka 4.3.
 """
@@ -28,12 +28,13 @@ Warn = Callable[[str], None]
 
 
 def trust_store(given: Mapping[str, str], warn: Warn) -> str:
-    """The certificates that these settings trust, as PEM; "" if they name none."""
+    """Return the certificates that these settings trust as PEM, or "" if they name none."""
     return _store(given, "trust", ("ssl.truststore.certificates",), warn)
 
 
 def key_store(given: Mapping[str, str], warn: Warn) -> str:
-    """The private key and the certificates of these settings, as PEM; "" if they name none."""
+    """Return the private key and the certificates of these settings as PEM, or "" if they name
+    none."""
     found = _store(given, "key", ("ssl.keystore.key", "ssl.keystore.certificate.chain"), warn)
     if re.search(f"{PEM}(RSA|EC|DSA) PRIVATE KEY", found):
         warn("the private key has to be PKCS8, which `openssl pkcs8 -topk8` makes of it")
@@ -46,7 +47,8 @@ def key_store(given: Mapping[str, str], warn: Warn) -> str:
 
 
 def _store(given: Mapping[str, str], kind: str, inline: tuple[str, ...], warn: Warn) -> str:
-    """`kind` is "trust" or "key". `inline` are the settings that can have its PEM text."""
+    """Load a trust store or key store as PEM. `kind` is "trust" or "key", and `inline` names the
+    settings that can contain the PEM text itself."""
     store = f"ssl.{kind}store"
     location, password = given.get(f"{store}.location"), given.get(f"{store}.password")
     texts = {name: given[name] for name in inline if name in given}
@@ -90,14 +92,15 @@ def _store(given: Mapping[str, str], kind: str, inline: tuple[str, ...], warn: W
 
 
 def text(content: bytes) -> str:
-    """The text of a file that may be PEM. Bytes of other encodings become U+FFFD."""
+    """Decode a file that may be PEM, as UTF-8 or UTF-16. Bytes of other encodings become U+FFFD."""
     return content.decode("utf-16" if content.startswith(UTF_16) else "utf-8-sig", "replace")
 
 
 def pem(text: str) -> str:
-    """The PEM blocks of a text in the form that OpenSSL expects: in ASCII, without the text around
-    them, and with line ends. A properties file often has spaces there, or nothing, because its
-    lines continue after a backslash. A text without blocks is returned for OpenSSL to refuse."""
+    """Return the PEM blocks of a text in the form that OpenSSL expects: in ASCII, without the text
+    around them, and with line ends. A properties file often has spaces there, or nothing, because
+    its lines continue after a backslash. A text without blocks is returned for OpenSSL to
+    refuse."""
     blocks = []
     for label, body, end in _BLOCK.findall(text):
         # An encrypted key in the format before PKCS8 has headers, such as `Proc-Type: 4,ENCRYPTED`.
@@ -143,7 +146,7 @@ def _read(path: Path, kind: str) -> bytes:
 
 
 def _pkcs12(path: Path, content: bytes, password: str) -> tuple[Any, Any]:
-    """The content of a PKCS12 file, and the module that writes it as PEM."""
+    """Parse a PKCS12 file. Return its content, and the module that can write it as PEM."""
     if content.startswith(JKS):
         raise InvalidInput(
             f"{path} cannot be read",

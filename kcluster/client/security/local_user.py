@@ -1,4 +1,4 @@
-"""Authenticates to a cluster of this machine, whose directory has what its users need for that."""
+"""Builds the security settings for a user of a local cluster from the cluster's directory."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from kcluster.supervisor_client.find import locate, running_cluster
 def local_security(
     cluster: str, user: str | None = None, password: str = ""
 ) -> tuple[str, ClientSecurity]:
-    """The addresses of a running cluster, and the settings with which `user` connects to them. See
-    `client_settings`."""
+    """Return the addresses of a running cluster, and the settings with which `user` connects to
+    them. See `client_settings`."""
     found = client_settings(locate(cluster), running_cluster(cluster), user, password)
     return found.bootstrap, ClientSecurity(
         ca=found.ca_file,

@@ -1,10 +1,10 @@
 """Reads the security settings of a Kafka client from a properties file, such as the one that
 Kafka's own tools take with `--command-config`.
 
-    file --parse--> names and values --security--> ClientSecurity
+    file --parse_properties--> names and values --parse_security--> ClientSecurity
 
-A setting of security that cannot be followed is an error, which names it. What only Java would
-refuse is followed, with a warning. Messages never contain a value that may be a password.
+An unsupported security setting causes an error that names it. What only Java would refuse is
+applied, with a warning. Messages never contain a value that may be a password.
 
 Sources: java.util.Properties; org.apache.kafka.clients.CommonClientConfigs, SslConfigs and
 SaslConfigs of Apache Kafka 4.3.
@@ -48,7 +48,8 @@ HARMLESS: Final = re.compile(
     r"|scope\.claim|sub\.claim)).*|ssl\.secure\.random\.implementation"
     r"|schema\.registry\.(url|ssl\..*)|(schema\.registry\.)?basic\.auth\..*"
 )
-"""These only matter for Kerberos, in brokers, inside Java, or for a schema registry."""
+"""The settings that are ignored, because they only matter for Kerberos, in brokers, inside Java, or
+for a schema registry."""
 
 ACCEPTED: Final = {
     "config.providers": "",
@@ -64,11 +65,11 @@ ACCEPTED: Final = {
     "sasl.oauthbearer.jwt.retriever.class": r".*\.(Default|File)JwtRetriever",
     "sasl.oauthbearer.jwt.validator.class": r".*\.(Default|Client)JwtValidator",
 }
-"""The further settings that change how Java's client connects, and those of their values that agree
-with what this client does. Like Java, this client passes over all other names."""
+"""The other settings that change how Java's client connects, each with a pattern for the values
+that agree with what this client does. Like Java, this client ignores all other names."""
 
 OLD_TLS: Final = ("SSLv3", "TLSv1", "TLSv1.1")
-"""Java knows these versions, but speaks none of them."""
+"""The TLS versions that Java recognizes but no longer supports."""
 
 LIBRDKAFKA: Final = {
     "ssl.ca.location": "ssl.truststore.location",
@@ -78,18 +79,18 @@ LIBRDKAFKA: Final = {
     "sasl.username": "sasl.jaas.config",
     "sasl.password": "sasl.jaas.config",
 }
-"""Settings of clients in other languages, and those of Kafka's own clients in their place."""
+"""The settings of librdkafka, each with the equivalent setting of the Java client."""
 
 
 def read(path: Path) -> tuple[str | None, ClientSecurity]:
-    """The bootstrap addresses of a file, if it has any, and its security settings. Raises
-    UsageError when one cannot be followed."""
+    """Return the bootstrap addresses in a properties file, if any, and its security settings.
+    Raises UsageError for an unsupported setting."""
     given = settings(path)
     return given.get(BOOTSTRAP), security(given, str(path))
 
 
 def settings(path: Path) -> dict[str, str]:
-    """All settings of a file. Raises UsageError when it cannot be read."""
+    """Return all settings of a file. Raises UsageError when it cannot be read."""
     try:
         with path.expanduser().open("rb") as file:
             content = file.read(FILE_BYTES_MAX + 1)
@@ -109,17 +110,17 @@ def settings(path: Path) -> dict[str, str]:
 _COMMENT: Final = re.compile(r"(?:[ \t\f]*\\(?:\r\n?|\n))*[ \t\f]*[#!][^\r\n]*")
 """A backslash at the end of a comment does not continue it."""
 _LINE: Final = re.compile(r"((?:\\(?:\r\n|.|\Z)|[^\\\r\n])*)(?:\r\n|\r|\n|\Z)", re.DOTALL)
-"""A line with those that continue it."""
+"""Matches a line together with its continuation lines."""
 _CONTINUATION: Final = re.compile(r"\\(?:\r\n?|\n|\Z)[ \t\f]*|(\\.)")
-"""A backslash before a line end, or in the group another escape."""
+"""Matches a backslash before a line end. The group captures any other escape."""
 _PAIR: Final = re.compile(r"((?:\\.|[^\\=: \t\f])*)[ \t\f]*(?:[=:][ \t\f]*)?(.*)")
 _ESCAPE: Final = re.compile(r"\\(?:u([0-9a-fA-F]{4})|(.))")
 _LETTERS: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
 def parse(content: bytes, place: str) -> dict[str, str]:
-    """Names and values, of which the last one counts. Raises UsageError, which names the line, for
-    characters that cannot be read for certain."""
+    """Parse the content of a Java properties file. For a repeated name, the last value counts.
+    Raises UsageError, which names the line, for characters of an uncertain encoding."""
     text, found, position = _decoded(content, place), {}, 0
     is_utf8 = not content.startswith(key_stores.UTF_16) and len(text) < len(content)
 
@@ -156,7 +157,8 @@ def parse(content: bytes, place: str) -> dict[str, str]:
 
 
 def _unescaped(text: str) -> str:
-    """Java writes a character beyond U+FFFF, such as an emoji, as two escapes."""
+    """Replace backslash escapes. Java writes a character beyond U+FFFF, such as an emoji, as
+    two."""
     units = _ESCAPE.sub(
         lambda found: chr(int(found[1], 16)) if found[1] else _LETTERS.get(found[2], found[2]), text
     )
@@ -164,8 +166,11 @@ def _unescaped(text: str) -> str:
 
 
 def _decoded(content: bytes, place: str) -> str:
-    """Editors save these files in UTF-8, and Java in ISO 8859-1. With letters beyond ASCII, a file
-    is hardly ever valid in both."""
+    """Decode the file as UTF-16, UTF-8 or else ISO 8859-1.
+
+    Editors save these files in UTF-8, and Java in ISO 8859-1. With letters beyond ASCII, a file is
+    hardly ever valid in both.
+    """
     try:
         if content.startswith(key_stores.UTF_16):
             _warn(place, "it is saved as UTF-16")
@@ -185,7 +190,8 @@ def _warn(place: str, why: str) -> None:
 
 
 def security(given: Mapping[str, str], place: str) -> ClientSecurity:
-    """What these settings say. `place`: the file's name for error messages."""
+    """Convert the settings of a Java client to a ClientSecurity. `place` is the file's name in
+    error messages."""
 
     def refuse(name: str, why: str, hint: str = "") -> NoReturn:
         raise InvalidInput(f"{place}: {name} cannot be followed", why, hint)
@@ -210,7 +216,7 @@ Refuse = Callable[..., NoReturn]
 
 
 def _check(given: Mapping[str, str], protocol: str, refuse: Refuse) -> None:
-    """Refuse settings of security that cannot be followed, and log which others have no effect."""
+    """Refuse unsupported security settings, and log which other settings have no effect."""
     unused = tuple(f"{layer.lower()}." for layer in ("SSL", "SASL") if layer not in protocol)
     others = []
     for name, value in given.items():
@@ -253,7 +259,7 @@ def _tls(given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn) -> Cli
 
 
 def _tls_version(given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn) -> str:
-    """The only version that the settings allow; "" if they allow both."""
+    """Return the only TLS version that the settings allow, or "" if they allow both."""
     known = {each.lower(): each for each in ("SSLv2Hello", *OLD_TLS, *TLS_VERSIONS)}
     listed = given.get("ssl.enabled.protocols", "").replace(",", " ").split() or TLS_VERSIONS
     enabled = {known.get(each.lower()) for each in listed}

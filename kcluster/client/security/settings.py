@@ -21,7 +21,8 @@ TLS_VERSIONS: Final = ("TLSv1.2", "TLSv1.3")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClientSecurity:
-    """Without any argument, connections are plain, and the client has no user."""
+    """The TLS and SASL settings of a client. Without any argument, connections are not encrypted,
+    and the client has no user."""
 
     has_tls: bool = False
     """Whether connections are encrypted. `ca` and `certificate` imply it."""
@@ -86,4 +87,5 @@ class ClientSecurity:
 
     @property
     def signs_in(self) -> bool:
+        """Whether the client authenticates with SASL, which it does if it has a user or a token."""
         return bool(self.user or self.token_file)

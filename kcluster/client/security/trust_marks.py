@@ -27,9 +27,9 @@ AES_256_CBC: Final = bytes.fromhex("60864801650304012a")
 def has_trust_mark(
     content: bytes, password: str, certificates: Sequence[PKCS12Certificate]
 ) -> bool:
-    """Whether a certificate has the attribute. `certificates` are those that `cryptography` has
-    read from `content`. In a file with other encryption than today's default of `keytool` and
-    OpenSSL, a name counts as the attribute, because `keytool` always writes both."""
+    """Return whether a certificate has Java's "trusted" attribute. `certificates` are those that
+    `cryptography` has read from `content`. In a file with other encryption than today's default of
+    `keytool` and OpenSSL, a name counts as the attribute, because `keytool` always writes both."""
     try:
         return TRUSTED in content or any(TRUSTED in part for part in _decrypted(content, password))
     except (ValueError, IndexError):
@@ -37,7 +37,8 @@ def has_trust_mark(
 
 
 def _decrypted(content: bytes, password: str) -> Iterator[bytes]:
-    """The encrypted parts of a file. Raises ValueError or IndexError for other encryption."""
+    """Decrypt and yield the encrypted parts of a PKCS12 file. Raises ValueError or IndexError for
+    unsupported encryption."""
     for part in _values(content, 0, 1, 1, 0, 0):  # PFX, authSafe, content, its octets, their list
         kind, data = _values(part)
         if kind != ENCRYPTED_DATA:
@@ -53,7 +54,8 @@ def _decrypted(content: bytes, password: str) -> Iterator[bytes]:
 
 
 def _values(der: bytes, *path: int) -> list[bytes]:
-    """The contents of consecutive DER values. Each index of `path` first leads into one value."""
+    """Return the contents of consecutive DER values. Each index of `path` first descends into one
+    value."""
     found, at = [], 0
     while at < len(der):
         length, at = der[at + 1], at + 2

@@ -1,7 +1,7 @@
 """Opens the transport to a cluster: TCP for addresses, ZeroMQ for the name of a local cluster.
 
-Target("localhost:19092").reach()      any cluster that speaks Kafka's protocol
-Target(cluster="dev").reach()          a kcluster cluster that this user started
+Target("localhost:19092").connect()      any cluster that speaks Kafka's protocol
+Target(cluster="dev").connect()          a kcluster cluster that this user started
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from kcluster.client.security.settings import ClientSecurity
 
 Where = str | Sequence[str] | Transport
-"""Bootstrap addresses, as one text or a list, or a transport that is open already."""
+"""Bootstrap addresses, as one string or a list, or a transport that is open already."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,8 @@ class Target:
     where: Where | None = None
     cluster: str | None = None
     security: ClientSecurity | str | None = None
-    """As a text, the name of a properties file. It also has the addresses if nothing else does."""
+    """The security settings, or the name of a properties file. The file also supplies the addresses
+    if nothing else does."""
     user: str | None = None
     """A user of a local cluster, whose directory has the password."""
     is_read_only: bool = False
@@ -63,7 +64,7 @@ class Target:
         return transport
 
     def _addresses(self) -> tuple[Where | None, ClientSecurity | None]:
-        """Where to connect over TCP, and with which settings; (None, None) for ZeroMQ."""
+        """Return the TCP addresses and their security settings, or (None, None) for ZeroMQ."""
         where, security = self.where, self.security
         if isinstance(security, str):
             from kcluster.client.security import properties  # noqa: PLC0415 - rarely needed
@@ -100,7 +101,7 @@ def _ensure_one(where: Where | None, cluster: str | None) -> None:
 
 
 def by_name(cluster: str) -> Transport:
-    """A transport to the brokers of a local cluster that this user started."""
+    """Open a transport to the brokers of a local cluster that this user started."""
     control = connect(cluster)
     try:
         return over_bus(control, control.close)
@@ -110,7 +111,8 @@ def by_name(cluster: str) -> Transport:
 
 
 def over_bus(control: ControlClient, on_close: Callable[[], None] = lambda: None) -> Transport:
-    """A transport to the brokers of this supervisor. Raises UsageError when none is running."""
+    """Open a ZeroMQ transport to the brokers of this supervisor. Raises UsageError when none is
+    running."""
     transport = BusTransport(control.states, on_close, is_ours=not control.describe().like_kafka)
     if not transport.brokers():
         transport.close()
@@ -123,7 +125,7 @@ def over_bus(control: ControlClient, on_close: Callable[[], None] = lambda: None
 
 
 def over_tcp(bootstrap: str, security: ClientSecurity | None = None) -> TcpTransport:
-    """A transport to any Kafka cluster. `bootstrap` is `host:port,host:port`.
+    """Open a transport to any Kafka cluster. `bootstrap` is `host:port,host:port`.
 
     Raises UsageError when none of the addresses accepts a connection."""
     transport = tcp_transport(bootstrap, security)
@@ -150,7 +152,7 @@ def tcp_transport(bootstrap: str, security: ClientSecurity | None) -> TcpTranspo
 
 
 def refused(transport: TcpTransport) -> UsageError:
-    """The error for a transport that could not connect to any of its bootstrap addresses."""
+    """Build the error for a transport that could not connect to any of its bootstrap addresses."""
     if transport.failure is not None:
         return transport.failure
     reasons = dict.fromkeys(transport.why_lost(each) for each in transport.brokers())

@@ -21,7 +21,7 @@ SocketAddress = tuple[int, tuple[object, ...]]
 
 class Lookups:
     def __init__(self, wakeup: Wakeup) -> None:
-        """`wakeup` is used when `take` has results."""
+        """`wakeup` is signalled when `take_results` has something to return."""
         self._wakeup = wakeup
         self._found: deque[tuple[int, list[SocketAddress]]] = deque()
         self._unknown: dict[str, float] = {}
@@ -29,7 +29,7 @@ class Lookups:
         again."""
 
     def at_once(self, host: str, port: int) -> list[SocketAddress] | None:
-        """The addresses of an IP address or of localhost, which need no name server.
+        """Return the socket addresses for an IP address or localhost, which need no name server.
 
         Returns [] for a name whose lookup has just failed, and None for a name that `start` has to
         look up."""
@@ -42,7 +42,7 @@ class Lookups:
             return None
 
     def start(self, key: int, host: str, port: int) -> None:
-        """Begin to look up a name. `take` returns the result together with `key`."""
+        """Begin to look up a name. `take_results` returns the result together with `key`."""
 
         def resolve() -> None:
             try:
@@ -56,7 +56,7 @@ class Lookups:
         threading.Thread(target=resolve, name=f"look up {host}", daemon=True).start()
 
     def take(self) -> list[tuple[int, list[SocketAddress]]]:
-        """(key, addresses) of each lookup that has ended; no addresses when it failed."""
+        """Return (key, addresses) for each finished lookup. A failed one has no addresses."""
         return [self._found.popleft() for _ in range(len(self._found))]
 
 

@@ -2,7 +2,7 @@
 
     accepted --TLS handshake--> encrypted --SaslHandshake, SaslAuthenticate--> requests can be sent
 
-Requests wait until a new connection has taken all these steps. A session can have an end. The next
+Requests wait until a new connection has taken all these steps. A SASL session can expire. The next
 request after most of its time then makes the client authenticate again on the same connection
 (KIP-368), and waits for that, while responses to earlier requests still arrive.
 
@@ -35,8 +35,8 @@ SECURE_S: Final = 10.0
 """How long the TLS handshake and authentication of a connection may take together."""
 
 SESSION_PART: Final = (0.85, 0.95)
-"""The client authenticates again after a part of the session between these two, as Java's does. So
-not all clients do it at the same time."""
+"""The client authenticates again after a random fraction of the session's lifetime in this range,
+as Java's does, so that not all clients do it at the same time."""
 
 
 @dataclass(slots=True)
@@ -44,16 +44,18 @@ class _SecureConnection(Connection):
     is_shaking_hands: bool = False
     """The TLS handshake has begun, and is not complete."""
     wants_to_write: bool = False
-    """The handshake goes on when the socket is writable, not when it is readable."""
+    """Whether the TLS handshake waits for the socket to become writable, instead of readable."""
     sasl: SaslExchange | None = None
     """Set while the client authenticates, for the first time or again."""
     held: deque[memoryview] | None = field(default_factory=deque)
-    """Requests that wait for the end of these steps. None when they can be sent."""
+    """The requests that wait for the TLS handshake and authentication. None once they can be
+    sent."""
     again_s: float | None = None
     """The monotonic time from which the client authenticates again before the next request."""
 
     def requests(self) -> deque[memoryview]:
-        """The requests that were not sent yet, of a connection that is not ready for them."""
+        """Return the requests that were not sent yet, of a connection that is not ready for
+        them."""
         is_connecting = not self.is_shaking_hands and self.sasl is None
         return deque([*(self.unsent if is_connecting else ()), *(self.held or ())])
 
@@ -154,7 +156,7 @@ class SecureTcpTransport(TcpTransport):
             self._flush(connection)
 
     def _release_requests(self, connection: _SecureConnection) -> None:
-        """Requests can be sent from now on."""
+        """Queue the requests that were held back during the handshake and authentication."""
         assert connection.held is not None
         connection.unsent.extend(connection.held)
         connection.sasl = connection.held = None
@@ -175,8 +177,8 @@ class SecureTcpTransport(TcpTransport):
         super()._refused(connection, number)
 
     def _fail(self, connection: Connection, error: Exception) -> None:
-        """The broker and this client do not accept each other. Another address of the same host
-        would lead to the same broker."""
+        """Record that TLS or authentication has failed, and close the connection. Other addresses
+        of the host are not tried, because they would lead to the same broker."""
         broker_id = broker_of_connection(connection.broker_id)
         self.failure = not_accepted(self._addresses[broker_id], error, self._access.user)
         self._why[broker_id] = f"{self.failure.what}: {self.failure.why}"

@@ -4,8 +4,9 @@ The brokers at the bootstrap addresses get negative ids, because their real ids 
 These are used until a Metadata response has named the brokers. Requests are pipelined: a broker
 responds to the requests of a connection in their order.
 
-Only `wait` and `reach` block. Names are looked up, connections opened and requests sent during
-`wait`. An event loop can watch `fileno` instead, and call `wait(0)` when it is readable.
+Only `wait` and `wait_until_connected` block. Names are looked up, connections opened and requests
+sent during `wait`. An event loop can watch `fileno` instead, and call `wait(0)` when it is
+readable.
 
 `secure_tcp` has the subclass for connections with TLS or authentication.
 """
@@ -39,8 +40,8 @@ RECEIVE_BYTES = 1 << 18
 HEAD_BYTES = 4
 
 REFUSALS_MAX = 3
-"""After so many connections that were of no use, the client looks for the reason. Fewer could be
-brokers that have failed at this moment."""
+"""After this many connections have closed without a useful response, the client looks for the
+cause. Fewer could just be brokers that have failed at this moment."""
 
 Address = tuple[str, int]
 """(host, port)"""
@@ -92,8 +93,8 @@ class TcpTransport:
         self.is_connected = False
         """Whether a broker has ever accepted a connection."""
         self.failure: AuthenticationFailed | None = None
-        """Why a broker and this client do not accept each other. `wait` raises it once, but not
-        before a connection can be used: until then, another bootstrap address may work."""
+        """Why TLS or authentication has failed. `wait` raises it once, but not before a connection
+        can be used: until then, another bootstrap address may work."""
         self._open: dict[int, Connection] = {}
         self._selector = selectors.DefaultSelector()
         self._connecting = 0
@@ -348,8 +349,8 @@ class TcpTransport:
         self._lost.append(Lost(connection.broker_id))
 
     def _suspect(self, connection: Connection) -> None:
-        """The connection has ended before any broker was of use. Find out whether it expects TLS or
-        authentication."""
+        """Find out whether a broker expects TLS or authentication. This is called when a connection
+        closes before any broker has served a request."""
         broker_id = broker_of_connection(connection.broker_id)
         address = self._addresses[broker_id]
         self._refusals += 1
@@ -373,7 +374,8 @@ class TcpTransport:
             )
 
     def _speaks_tls(self, address: Address) -> None:
-        """Note that this address speaks TLS. The thread of the probe calls this."""
+        """Record the error that this address expects TLS. The thread of the TLS probe calls
+        this."""
         self.failure = AuthenticationFailed(
             f"{address_text(*address)} speaks TLS",
             "this client does not",
@@ -392,8 +394,8 @@ class TcpTransport:
     # --- bytes
 
     def _write(self, connection: Connection) -> None:
-        """The socket is writable: a new connection is open or was refused, or an open one can take
-        more bytes."""
+        """Handle a writable socket: a new connection is open or was refused, or an open one can
+        take more bytes."""
         if connection.connecting_until is not None:
             refusal = connection.socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
             if refusal:
@@ -403,7 +405,6 @@ class TcpTransport:
         self._flush(connection)
 
     def _accepted(self, connection: Connection) -> None:
-        """The broker has accepted the connection."""
         connection.connecting_until = None
         self._connecting -= 1
         self.is_connected = True

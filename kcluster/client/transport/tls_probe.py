@@ -1,6 +1,6 @@
 """Finds out whether a port speaks TLS.
 
-Such a port closes the connection of a client that does not, without a word. So does a proxy whose
+A TLS port silently closes the connection of a plaintext client. So does a proxy whose
 server is not up yet, and only a TLS handshake tells them apart.
 """
 

@@ -94,7 +94,7 @@ class BusTransport:
         """Does nothing: over ZeroMQ, a missing response does not hold up the ones after it."""
 
     def state_of(self, broker_id: int) -> str:
-        """The state of a broker that is not running, in one word; "" for a running one."""
+        """Return the state of a broker in one word, such as "paused", or "" if it is running."""
         self._refresh_states()
         state = self._states.get(broker_of_connection(broker_id), "")
         return "" if state == "running" else state

@@ -1,4 +1,4 @@
-"""This package has the operations of several steps that commands and `Cluster` share.
+"""This package has the multi-step operations that commands and `Cluster` share.
 
 An operation reports its progress to a callback, returns a result, and prints nothing. It raises a
 UsageError when it misses its goal.

@@ -53,7 +53,7 @@ class KillPlan(msgspec.Struct, kw_only=True):
     leader_of: PartitionName | None = None
     """Each kill also ends the broker that leads this partition at that moment."""
     pauses_followers: bool = False
-    """Whether the leader is killed as `leader_ahead` describes."""
+    """Whether the followers are paused before the leader is killed; see `leader_ahead`."""
     signal: str = "KILL"
     loses_power: bool = False
     """Whether data that was not synced to disk is lost, too."""
@@ -98,7 +98,7 @@ class KillPlan(msgspec.Struct, kw_only=True):
 
 
 class KillResult(msgspec.Struct):
-    """The result of `carry_out`. It has the earlier kills also when a later one has failed."""
+    """The result of `execute_plan`. It has the earlier kills also when a later one has failed."""
 
     timelines: list[Timeline] = []
     """The steps of the failover after each kill."""
@@ -110,7 +110,7 @@ class KillResult(msgspec.Struct):
 
 
 class Spread(msgspec.Struct, frozen=True):
-    """Times from the kill to a stage, over several kills."""
+    """The median and the worst time from a kill to one failover stage, over several kills."""
 
     kills: int
     """Number of kills after which the stage was reached."""
@@ -180,8 +180,8 @@ def run(
     choose: Callable[[], list[int]],
     is_over: Callable[[], bool] = lambda: False,
 ) -> Iterator[Timeline]:
-    """Yields the timeline of each kill when its stage is reached. A kill that does not reach the
-    stage within the timeout is the last one."""
+    """Kill as often as the plan says, and yield the timeline of each kill when its stage is
+    reached. A kill that does not reach the stage within the timeout is the last one."""
     for number in range(plan.times):
         if is_over():
             return
@@ -207,8 +207,8 @@ def steps_of(timeline: Timeline, first_id: int) -> list[Step]:
 
 
 def moment_ms(timeline: Timeline, step: str) -> float | None:
-    """Time in ms from the kill until all killed brokers had reached the stage; for "first_write",
-    until the first write. None if that did not happen."""
+    """Return the time in ms from the kill until all killed brokers had reached the stage; for
+    "first_write", until the first write. None if that did not happen."""
     times = [reached.ms for reached in timeline.steps() if reached.event == step]
     if step == "first_write":
         return min(times, default=None)

@@ -2,9 +2,9 @@
 
     drop the leader's pushes, and pause the followers --> the leader alone writes --> kill it
         --> a follower leads
-        --> the old leader starts again, and cuts its log where the new leader's log ended
+        --> the old leader starts again, and truncates its log where the new leader's log ended
 
-A producer with acks=1 got a confirmation for the records that are cut, as their leader had written
+A producer with acks=1 got an acknowledgement for the truncated records, as their leader had written
 them. With acks=all it would have waited for the followers.
 """
 
@@ -36,20 +36,21 @@ PATIENCE_MS: Final = 200
 
 
 class KilledAhead(msgspec.Struct):
-    """What has happened. -1 stands for what was not seen in time."""
+    """What happened after a leader was killed while it was ahead of its followers. A field is -1 if
+    its step was not observed in time."""
 
     topic: str
     partition: int
     killed: int
     """The broker that led the partition."""
     paused: list[int]
-    """Its followers."""
+    """The followers that were paused."""
     leader: int = -1
     """The next leader."""
     log_end_offset: int = -1
-    """Where its log ended when it began to lead."""
+    """The log end offset of the next leader when it began to lead."""
     lost: int = -1
-    """How many records the old leader has cut when it was back."""
+    """The number of records that the old leader truncated after its restart."""
     recovered_end_offset: int = -1
     """Where the log of the old leader ended when it started again."""
 
@@ -83,9 +84,9 @@ def kill_leader_ahead(
     on_step: Callable[[KilledAhead], None] = lambda happened: None,
     is_silent: bool = False,
 ) -> KilledAhead:
-    """Pause the followers of a partition for a second, kill its leader, and let the followers go
-    on. The old leader starts again after `restart_after_ms`, by default 3 s. Returns when it has
-    compared its log with that of the new leader.
+    """Pause the followers of a partition for a second, kill its leader, and let the followers
+    resume. The old leader starts again after `restart_after_ms`, by default 3 s. Returns when it
+    has compared its log with that of the new leader.
 
     `on_step` is called after the kill, and with each further step. Raises Unhealthy when the
     partition has no leader or no in-sync follower."""
@@ -129,7 +130,7 @@ def _events_of(
 
 
 def _is_step(happened: KilledAhead, event: ClusterEvent, epoch_before: int) -> bool:
-    """Add what this event says. Returns whether it is a step."""
+    """Update the result from this event, and return whether the event is a step to report."""
     match trace := trace_of(event):
         case BecameLeader() if happened.leader < 0 and trace.leader_epoch > epoch_before:
             happened.leader, happened.log_end_offset = event.process, trace.log_end_offset

@@ -182,7 +182,7 @@ class Reassigner:
         return ongoing
 
     def alter(self, targets: Mapping[TopicPartition, list[int] | None]) -> list[Refusal]:
-        """Request these replicas, or with None the end of a reassignment. Returns the refusals."""
+        """Request these replicas, or cancel a reassignment with None. Returns the refusals."""
         from kcluster.client_core import replica_operations  # noqa: PLC0415
 
         alter = replica_operations.try_alter_partition_reassignments

@@ -1,4 +1,4 @@
-"""Plans which brokers get the replicas of partitions. Without I/O.
+"""Plans which brokers get the replicas of partitions. It does no I/O.
 
     to_brokers   moves partitions to the given brokers
     balance      distributes replicas evenly over brokers, and then preferred leaders
@@ -54,12 +54,14 @@ class Move(msgspec.Struct, frozen=True):
 
 
 def assignments(image: ClusterImage) -> dict[TopicPartition, list[int]]:
-    """The replicas of all partitions. For one that is being reassigned, its new replicas."""
+    """Return the replicas of all partitions; for one that is being reassigned, its target
+    replicas."""
     return {tp: state.target for tp, state in partition_states(image).items()}
 
 
 def moves(before: Assignments, after: Assignments, sizes: Sizes | None = None) -> list[Move]:
-    """The partitions whose replicas, or their order, differ between `before` and `after`."""
+    """Return a move for each partition whose replicas or their order differ in `before` and
+    `after`."""
     return [
         Move(*tp, list(before[tp]), list(target), (sizes or {}).get(tp, 0))
         for tp, target in sorted(after.items())
@@ -77,7 +79,7 @@ def to_brokers(
     brokers: Collection[int],
     replicas: int | None = None,
 ) -> dict[TopicPartition, list[int]]:
-    """New replicas for `partitions`, on `brokers` only.
+    """Return new replicas for `partitions`, on `brokers` only.
 
     `all` has the current replicas of all partitions. `replicas` is the new replication factor; None
     keeps that of each partition. Raises TooFewBrokers.
@@ -113,7 +115,7 @@ def to_brokers(
 def balance(
     all: Assignments, brokers: Collection[int], sizes: Sizes
 ) -> dict[TopicPartition, list[int]]:
-    """New replicas that are distributed evenly over `brokers`, and so are the preferred leaders.
+    """Return an assignment that spreads replicas and preferred leaders evenly over `brokers`.
 
     `all` has the current replicas, `sizes` the size of each partition in bytes. Small partitions
     are moved first.
@@ -154,7 +156,7 @@ def _movable(
     of_topic: Counter[tuple[str, int]],
     sizes: Sizes,
 ) -> Iterator[TopicPartition]:
-    """Yields the best partition to move from `source` to `target`, each time for the current
+    """Yield the best partition to move from `source` to `target`, each time for the current
     `wanted` and `of_topic`. That is the smallest one of the topics that are most uneven between the
     two brokers."""
 
@@ -249,7 +251,7 @@ _EXAMPLE = '{"version":1,"partitions":[{"topic":"orders","partition":0,"replicas
 
 
 def throttled(plan: Iterable[Move]) -> dict[str, tuple[str, str]]:
-    """For each topic, its `leader.` and `follower.replication.throttled.replicas` (KIP-73).
+    """Return for each topic its `leader.` and `follower.replication.throttled.replicas` (KIP-73).
 
     The first has the previous replicas, which may lead and send; the second has the new replicas.
     """

@@ -1,4 +1,4 @@
-"""Ends all faults of a cluster, and starts its processes that have ended."""
+"""Ends all faults of a cluster, and starts those of its processes that have exited."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ ENDED: Final = ("stopped", "killed", "failed")
 
 
 def repair(connections: ProcessConnections, timeout_ms: int | None = None) -> None:
-    """Return when all processes serve requests. Raises UsageError if one does not start."""
+    """End all faults, start all processes, and wait until they serve requests. Raises UsageError if
+    one does not start."""
     timeout_ms = c.Start([]).timeout_ms if timeout_ms is None else timeout_ms
     # The end of a disk fault restarts brokers, which need the coordinator. If the coordinator's own
     # disk keeps it from starting, the last step starts it.

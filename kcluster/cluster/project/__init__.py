@@ -7,5 +7,5 @@ plan       finds the changes that a cluster needs for them, and carries them out
 schemas    parses and registers the schemas of a file
 seeds      checks and writes the records of a file
 export     writes the tables for an existing cluster
-origin     remembers in the directory of a cluster to what a reset returns it
+origin     stores what a cluster was started with, so that a reset can restore it
 """

@@ -1,7 +1,7 @@
-"""Chooses the files and options whose topics, users and so on a start or a reset gives a cluster.
+"""Chooses the project files and options that a start or a reset applies to a cluster.
 
-Several projects may share a cluster. Its `Origin` remembers their files, so that no project changes
-what another one describes, and a reset applies all of them.
+Several projects may share a cluster. Its `ClusterOrigin` remembers their files, so that no project
+changes what another one describes, and a reset applies all of them.
 """
 
 from __future__ import annotations
@@ -30,14 +30,15 @@ if TYPE_CHECKING:
 
 
 class Content(msgspec.Struct):
-    """The projects to apply to a cluster."""
+    """The topics, users, schemas and so on that a cluster gets at a start or a reset."""
 
     projects: list[Project]
     """The first project has the options --topic and --schemas, and each other one is a file."""
     origin: Origin
-    """What the cluster remembers afterwards."""
+    """The files and options that the cluster stores afterwards, for later resets."""
     conflict: Unhealthy | None = None
-    """The error about what is left to the file of an earlier project, or to an earlier start."""
+    """The error to raise at the end if settings were not applied, because they conflict with an
+    earlier project's file or an earlier start."""
 
     @classmethod
     def of_start(
@@ -45,7 +46,7 @@ class Content(msgspec.Struct):
         topics: Sequence[tuple[str, int, int]], schemas: Path | None, *, is_file_named: bool,
     ) -> Content:  # fmt: skip
         """Read the file of a start. Unless the user has named it, the tables that another project
-        of the cluster describes otherwise are left out."""
+        of the cluster describes differently are left out."""
         files = [
             other
             for other in before.files_for_reset(file)
@@ -85,8 +86,8 @@ class Content(msgspec.Struct):
     def broker_configs(
         self, cluster: str, given: dict[str, str] | None, stored: dict[str, str] | None
     ) -> dict[str, str] | None:
-        """Return the broker configs for a start, as `brokers.combined` does, and remember which of
-        them the file has set."""
+        """Return the broker configs for a start, as `brokers.merge_configs` does, and remember
+        which of them the file has set."""
         project, earlier = self.projects[-1], self.origin.broker_configs
         if not (project.brokers.config or earlier):
             return given
@@ -159,7 +160,7 @@ class Content(msgspec.Struct):
         plan.check_differences()
 
     def apply(self, cluster: ClientMethods, warn: Note, on_change: Note = lambda _: None) -> None:
-        """Give the cluster what it lacks, and remember the origin. Raises UsageError when the
+        """Create what the cluster lacks, and store its origin. Raises UsageError when the
         cluster refuses a change, and Unhealthy, after all else is done, if a difference remains."""
         try:
             if any(self.projects):

@@ -36,8 +36,8 @@ class Hidden(str):
 def export(
     admin: Admin, registry: RegistryClient | None, note: Callable[[str], None]
 ) -> tuple[str, bool]:
-    """Returns the text, and whether the cluster has revealed everything. What is left out stands in
-    a comment, and `note` gets it too."""
+    """Return the TOML for a cluster, and whether the cluster has revealed everything. Each thing
+    that is left out becomes a comment, and is also passed to `note`."""
     parts: dict[str, Iterable[Entry]] = {
         "topics": _topics(admin),
         "users": _users(admin),
@@ -116,7 +116,7 @@ def _quotas(admin: Admin) -> Iterator[Entry]:
 
 
 def _schemas(registry: RegistryClient) -> Iterator[Entry]:
-    """The latest version of each subject, after the versions to which it refers."""
+    """Yield the latest version of each subject, after the versions to which it refers."""
     order: TopologicalSorter[tuple[str, int]] = TopologicalSorter()
     found = {(each.subject or "", each.version or 0): each for each in registry.latest()}
     waiting = [*found]
@@ -151,6 +151,6 @@ def _key(name: str) -> str:
 
 
 def _quoted(value: object) -> str:
-    """JSON is valid TOML for these values, unless it has the escapes of surrogates."""
+    """Return a value as TOML. Its JSON is valid TOML, as long as that has no escaped surrogates."""
     text = json.dumps(value, ensure_ascii=False)
     return "".join(each if each.isprintable() else f"\\U{ord(each):08x}" for each in text)

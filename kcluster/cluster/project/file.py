@@ -47,14 +47,16 @@ Keys = tuple[str | int, ...]
 
 
 class Project:
-    """The content of a file. Errors are UsageErrors, which name the line."""
+    """The checked content of a kcluster.toml. Errors are UsageErrors that name the line."""
 
     def __init__(self, path: Path | None, topics: Sequence[tuple[str, int, int]] = ()) -> None:
-        """The numbers of partitions and replicas in `topics` replace those of the file."""
+        """Read and check the file. The numbers of partitions and replicas in `topics` replace its
+        own."""
         self.path = path
         self._content = read_toml(path) if path else {}
         self.warnings: list[str] = []
-        """About files of records that are probably not read as the user has meant them."""
+        """Warnings for the user, such as about a records file that is probably not read as
+        intended."""
         self.parsed_schemas: dict[str, Schema | None] | None = None
         self.checked_topics: set[str] = set()
         """The plan stores its checks in these two, so that a reset does not repeat them."""
@@ -93,7 +95,7 @@ class Project:
         return any((self.topics, self.users, self.acls, self.quotas, self.schemas))
 
     def __str__(self) -> str:
-        """Such as "2 topics, 100 records, 1 user"."""
+        """Return a summary such as "2 topics, 100 records, 1 user"."""
         counts = {
             "broker": self.brokers.count or 0,
             "broker setting": len(self.brokers.config),
@@ -121,8 +123,9 @@ class Project:
         return sentences
 
     def _described(self, *, is_complete: bool = False) -> Iterator[tuple[str, Keys, object]]:
-        """Each thing that the file describes, the place of its table, and its values. A file that
-        `is_complete` also describes the brokers if it has no such table: they have the defaults."""
+        """Yield each thing that the file describes, the place of its table, and its values. A file
+        that `is_complete` also describes the brokers if it has no such table: they have the
+        defaults."""
         if is_complete or self.brokers != t.BrokersTable():
             yield "the brokers", BROKERS, self.brokers
         for name, topic in self.topics.items():
@@ -145,7 +148,7 @@ class Project:
                 yield f"subject {subject}", ("schemas", index), text
 
     def beside(self, path: str) -> Path:
-        """A path in the file is relative to the file."""
+        """Return a path from the file, taken as relative to the directory of the file."""
         return (self.path.parent if self.path else Path()) / Path(path).expanduser()
 
     def place(self, *keys: str | int) -> str:
@@ -154,7 +157,7 @@ class Project:
 
     @contextmanager
     def at(self, *keys: str | int) -> Iterator[None]:
-        """An error in the `with` block gets the line of these keys."""
+        """Prefix an error in the `with` block with the file and the line of these keys."""
         try:
             yield
         except (ApiError, UsageError) as error:

@@ -1,4 +1,5 @@
-"""Remembers to what a reset returns a cluster, so that any process can do that reset."""
+"""Stores the files and options that a cluster was started with, so that any process can reset
+it."""
 
 from __future__ import annotations
 
@@ -16,7 +17,7 @@ FILE: Final = "logs/origin.json"
 
 
 class Origin(msgspec.Struct, frozen=True):
-    """What the command or program that has started the cluster was given."""
+    """The project files and options that a cluster was started with. A reset applies them again."""
 
     file: str = ""
     """The absolute path of the first kcluster.toml."""
@@ -50,7 +51,8 @@ class Origin(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, directory: Path) -> Self:
-        """It is empty for a cluster that was given nothing and never reset."""
+        """Read the origin from a cluster's directory. It is empty for a cluster that was started
+        without files or such options, and never reset."""
         with contextlib.suppress(FileNotFoundError, msgspec.DecodeError):
             return msgspec.json.decode((directory / FILE).read_bytes(), type=cls)
         return cls()

@@ -1,4 +1,4 @@
-"""Finds the changes that give a cluster what it lacks of its projects, and carries them out.
+"""Plans and applies the changes that make a cluster match its project files.
 
 `kcluster up` prints the changes, `up --dry-run` only shows them, and a reset makes the plan for an
 empty cluster before it deletes anything. No change deletes something, neither what a file lacks
@@ -49,12 +49,14 @@ PAST_TENSE: Final = {"create": "created", "register": "registered", "write": "wr
 class Change(NamedTuple):
     verb: str
     what: str
-    """The rest of the sentence. It is empty for a step that is expected to change nothing."""
+    """The words that follow `verb` in the message. It is empty for a step that is expected to
+    change nothing."""
     carry_out: Callable[[], object]
 
 
 class Plan:
-    """The constructor only reads. It raises UsageError for what the cluster would refuse."""
+    """The changes that make a cluster match its project files. The constructor only reads, and
+    raises UsageError for what the cluster would refuse."""
 
     def __init__(
         self,
@@ -66,8 +68,8 @@ class Plan:
         registry: RegistryClient | None = None,
     ) -> None:
         """`recorded` has the brokers and the security of the cluster. Without `cluster`, the plan
-        is for an empty one. `fingerprints` is `Origin.seeds`, which `carry_out` updates. `warn`
-        gets a sentence about each part that the cluster cannot have, or has lost."""
+        is for an empty one. `fingerprints` is `ClusterOrigin.seeds`, which `apply_changes` updates.
+        `warn` gets a sentence about each part that the cluster cannot have, or has lost."""
         self.changes: list[Change] = []
         self.differences: list[str] = []
         """A sentence about each difference that remains, because its change could delete data."""
@@ -88,7 +90,8 @@ class Plan:
             self._plan_topics(project)
 
     def carry_out(self, on_change: Note) -> None:
-        """Raises UsageError when the cluster refuses a change."""
+        """Apply the changes, and describe each to `on_change`. Raises UsageError if the cluster
+        refuses one."""
         for verb, what, carry_out in self.changes:
             carry_out()
             if what:
@@ -181,7 +184,8 @@ class Plan:
     # --- topics ---------------------------------------------------------------------------
 
     def _plan_topics(self, project: Project) -> None:
-        """Each change has one request for all its topics, where it can."""
+        """Plan the changes for a project's topics. Where possible, one request covers all topics of
+        a change."""
         names = [name for name in project.topics if name not in self._planned]
         self._planned.update(names)
         empty = [name for name in names if name not in self._image.topics]
@@ -294,7 +298,7 @@ class Plan:
             self._add("set", what, at_table(admin.alter_configs), name, changes)
 
     def _compare_records(self, project: Project, name: str, written: int, deleted: int) -> None:
-        """Say when a topic that has had records does not have those of the file."""
+        """Report it if a topic that already has had records does not have those of the file."""
         records = project.records[name]
         if written < len(records):
             had = f"topic {name} has had {counted(written, 'record')}, fewer than the file has"

@@ -84,7 +84,7 @@ def _type(table: SchemaTable) -> SchemaType | None:
 
 def _referred(table: SchemaTable, earlier: Mapping[str, T | None]) -> dict[str, T]:
     """Return what `earlier` has for each reference. A reference means the version of its subject
-    that stands last before it in the file."""
+    that is declared last before it in the file."""
     found = {}
     for name, subject in table.references.items():
         if (value := earlier.get(subject)) is None:

@@ -1,4 +1,4 @@
-"""Checks and writes the records with which the topics of a project begin."""
+"""Checks and writes the seed records, which a project's file puts into its new topics."""
 
 from __future__ import annotations
 
@@ -23,7 +23,8 @@ BATCH_BYTES_MIN: Final = 68
 
 
 def fingerprint(records: Sequence[Input]) -> str:
-    """The fingerprint is the same for files that differ only in their empty lines."""
+    """Return a hash of the records. It is the same for files that differ only in their empty
+    lines."""
     return hashlib.sha256(msgspec.msgpack.encode([record[1:] for record in records])).hexdigest()
 
 
@@ -54,7 +55,7 @@ def check(
 def write(
     project: Project, topics: Sequence[str], cluster: ClientMethods, registry: RegistryClient | None
 ) -> None:
-    """Give these topics their records. All are encoded before the first one is written."""
+    """Write the seed records of these topics. All are encoded before the first one is written."""
     producer, records = cluster.own_producer, {name: project.records[name] for name in topics}
     if registry is not None:
         from kcluster.registry.schema_records import topic_encoder  # noqa: PLC0415 - rare
@@ -87,8 +88,9 @@ def write(
 def _placed(
     cluster: ClientMethods, topic: str, records: Sequence[Input], partitions: int
 ) -> Iterator[Input]:
-    """Records keep their partitions if the topic has all of them. They keep their timestamps if the
-    topic deletes nothing by age, because a committed file soon is older than any retention."""
+    """Yield the records with the partition and timestamp to write. Records keep their partitions if
+    the topic has all of them. They keep their timestamps if the topic deletes nothing by age,
+    because a committed file soon is older than any retention."""
     fits = all((record.partition or 0) < partitions for record in records)
     keeps_times = any(record.timestamp_ms is not None for record in records)
     if keeps_times:

@@ -17,11 +17,12 @@ DEFAULT_ENTITY: Final = "<default>"
 
 
 class Table(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A key that is left out keeps the value that the cluster has."""
+    """The base class of the tables in kcluster.toml. A key that is left out keeps the value that
+    the cluster has."""
 
 
 class BrokersTable(Table, frozen=True):
-    """An option or an argument that says otherwise overrides each key."""
+    """The table [brokers]. Options and arguments override its keys."""
 
     count: Annotated[int, msgspec.Meta(ge=1, le=BROKERS_MAX)] | None = None
     like_kafka: str | None = None
@@ -41,7 +42,7 @@ class UserTable(Table, frozen=True):
 
 
 class AclTable(Table, frozen=True):
-    """It has exactly one resource. A name that ends with `*` is a prefix."""
+    """A table [[acls]]. It names exactly one resource; a name that ends with `*` is a prefix."""
 
     user: str
     operations: Annotated[list[str], msgspec.Meta(min_length=1)]
@@ -66,7 +67,7 @@ QUOTAS: Final = QuotaTable.__struct_fields__[2:]
 
 
 class SchemaTable(Table, frozen=True):
-    """It has either `path`, or `subject` and `text`."""
+    """A table [[schemas]]. It has either `path`, or `subject` and `text`."""
 
     path: str = ""
     """A schema file, or a directory with such files."""
@@ -78,11 +79,11 @@ class SchemaTable(Table, frozen=True):
 
 
 NAMED: Final[dict[str, type[Table]]] = {"topics": TopicTable, "users": UserTable}
-"""These are written as [topics.NAME]."""
+"""The tables that have a name, and are written like [topics.NAME]."""
 
 LISTED: Final[dict[str, type[Table]]] = {
     "acls": AclTable,
     "quotas": QuotaTable,
     "schemas": SchemaTable,
 }
-"""These are written as [[acls]]."""
+"""The tables that form a list, and are written like [[acls]]."""

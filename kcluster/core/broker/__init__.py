@@ -5,7 +5,7 @@ only files of lower layers (see the contract "inside a broker" in `pyproject.tom
 
     admission, requests                  requests of clients: served now or later, and decoded
     metadata_updates                     metadata from the controller, for all parts
-    upkeep, compactions, shutdown        periodic tasks, log compaction, a clean end
+    periodic_tasks, compactions, shutdown        periodic tasks, log compaction, a clean exit
     clock_jump                           what is due when the clock was moved
     cleanup                              deletes and compacts when a client requests it
     status, traffic                      the state and counters that `kcluster status` shows
@@ -16,7 +16,7 @@ only files of lower layers (see the contract "inside a broker" in `pyproject.tom
     authorization/                       refuses what ACLs do not allow
     fast_path/                           the fast path for requests that a connection repeats
     apis/, context                       one file for each API, and what they all may use
-    transactional_produce, transactional_requests, verification
+    transactional_produce, transactional_requests, transaction_verification
                                          requests of transactional producers
     shares/                              gives records to the members of share groups
     groups, transactions, coordinator_topic

@@ -44,8 +44,8 @@ def address_for(origin: Origin, broker: BrokerImage) -> tuple[str, int]:
 def endpoints(
     origin: Origin, brokers: Iterable[BrokerImage], make: Callable[..., Endpoint]
 ) -> list[Endpoint]:
-    """Each broker as an element of a response. `make` is the element's class: Metadata, Produce and
-    Fetch have classes of their own with the same fields."""
+    """Return the id, host, port and rack of each broker, as elements of a response. `make` is the
+    element's class: Metadata, Produce and Fetch have classes of their own with the same fields."""
     found = []
     for broker in brokers:
         host, port = address_for(origin, broker)

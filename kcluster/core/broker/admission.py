@@ -47,7 +47,7 @@ multiplied by this factor."""
 
 
 class LargeDue(Timer, msgspec.Struct):
-    """The next large request may be served."""
+    """The timer that fires when the next large request may be served."""
 
 
 class Admission:
@@ -64,7 +64,7 @@ class Admission:
         self._free_at_ms = 0
         """The time at which the next large request may be served."""
         self._is_armed = False
-        """A `LargeDue` timer is running."""
+        """A `LargeRequestDue` timer is running."""
         self._numbers: dict[int, int] = {}
         """The highest number of a request from each other broker, by broker id."""
 
@@ -170,8 +170,8 @@ class Admission:
         return len(sizes) < HELD_REQUESTS and sum(sizes) + size <= LIMITS.held_request_bytes
 
     def _ordinary_objects(self) -> int:
-        """How many array elements and tagged fields a request may have without being large: enough
-        to name every topic and partition of the cluster, and some more."""
+        """Return how many array elements and tagged fields a request may have without being large:
+        enough to name every topic and partition of the cluster, and some more."""
         image = self._broker.state.image
         named = len(image.topics) + image.partition_count
         return min(LIMITS.ordinary_objects + 2 * named, LIMITS.request_objects)

@@ -73,7 +73,8 @@ class Stage(Enum):
     TOKENS = auto()
     """The client has chosen a mechanism. SaslAuthenticate is next."""
     BARE_TOKENS = auto()
-    """The same, after version 0 of SaslHandshake: frames are tokens."""
+    """The client has chosen a mechanism with version 0 of SaslHandshake, so each following frame is
+    a token without a header."""
     CHECKING = auto()
     """A password is being checked. Requests wait."""
     AUTHENTICATED = auto()
@@ -89,9 +90,9 @@ class Authenticator(msgspec.Struct, eq=False):
     connections: Connections
     deadlines: Deadlines
     random: Random
-    """Nobody must be able to predict its numbers."""
+    """A random number generator whose output must be unpredictable."""
     work: Callable[[CheckEnded], None]
-    """Has a check run in a thread, and then posts it as an event."""
+    """Runs a password check in a thread, and then posts it as an event."""
     serve: Callable[[Connection, memoryview, Turn], None]
     """Serves a request."""
     token_keys: Callable[[], Sequence[Key]]
@@ -104,7 +105,7 @@ class Authenticator(msgspec.Struct, eq=False):
         return Authentication(self, connection)
 
     def exchange(self, mechanism: str, turn: Turn) -> Exchange:
-        """A new exchange with one of the mechanisms that the cluster has."""
+        """Start a SASL exchange with one of the mechanisms that the cluster has enabled."""
         image = self.state.image
         if mechanism == "OAUTHBEARER":
             return OauthExchange(self._token_rules(), turn.real_ms)
@@ -147,7 +148,8 @@ class BareToken:
 
 
 class CheckEnded(msgspec.Struct, Timer, eq=False):
-    """A password that is checked in a thread, and then an event."""
+    """A password check that runs in a thread. When it is done, the same object is posted to the
+    broker as an event."""
 
     _authentication: Authentication
     _check: Check
@@ -174,7 +176,7 @@ class Authentication(msgspec.Struct, eq=False):
     _held: list[memoryview] = []
     """Requests that have arrived during a check. The TCP server limits their number."""
     _mechanism: str = ""
-    """With which the client has authenticated, or tries to."""
+    """The SASL mechanism with which the client has authenticated, or is trying to."""
     _begun_ms: int | None = None
     """When the client has last begun to authenticate again."""
     _ends_ms: int | None = None
@@ -299,7 +301,7 @@ class Authentication(msgspec.Struct, eq=False):
         return self._exchange.evaluate(token)
 
     def checked(self, event: CheckEnded, turn: Turn) -> None:
-        """A password has been checked."""
+        """Act on the result of a password check, then serve the requests that arrived during it."""
         connection = self.connection
         if self.shared.connections.by_number.get(connection.number) is not connection:
             return  # the client has not waited
@@ -310,7 +312,8 @@ class Authentication(msgspec.Struct, eq=False):
             self.shared.serve(connection, frame, turn)
 
     def _take(self, result: StepResult, turn: Turn, reply: Reply, refuse: Refuse) -> None:
-        """Act on what the mechanism has returned."""
+        """Act on the result of one SASL step: send a challenge, accept or reject the client, or
+        start a password check."""
         connection = self.connection
         if (
             self._ends_ms is not None

@@ -1,10 +1,10 @@
 """The state machine of a broker: builds its parts, and passes events on to them.
 
-    Request, KafkaRequest     --> Admission --> handlers (one for each API)
+    Request, KafkaRequest     --> RequestAdmission --> handlers (one for each API)
     Open, Ack                 --> OutgoingStreams, to the followers of partitions that it leads
     Push, Diverge, Refuse     --> IncomingStreams, from the leaders of partitions that it follows
     Registered, MetadataDelta --> MetadataUpdates --> Roles: which partitions it leads and follows
-    timers                    --> Upkeep: lag, probes, flushes, retention, checkpoints
+    timers                    --> PeriodicTasks: lag, probes, flushes, retention, checkpoints
 
 A turn has two steps. `handle` takes in an event, adds writes to the turn, and marks the replicas
 that changed as dirty. When the disk has carried out the writes, `settle` moves the positions and
@@ -99,9 +99,10 @@ class BrokerCore:
         stopwatch: Stopwatch = lambda: 0,
         follows_silent_end: bool = False,
     ) -> None:
-        """`restart` says how the previous incarnation ended: "clean", "crash" or "lossy" (see
-        `docs/reference/guarantees.md`). `stopwatch` returns nanoseconds; it measures large
-        requests, and those of clients with a quota. For `follows_silent_end`, see `Register`."""
+        """Build the parts of the broker. `restart` says how the previous incarnation ended:
+        "clean", "crash" or "lossy" (see `docs/reference/guarantees.md`). `stopwatch` returns
+        nanoseconds; it measures large requests, and those of clients with a quota. For
+        `follows_silent_end`, see `Register`."""
         state = self.state = BrokerState(broker_id, incarnation, settings, files)
         self._restart = Restart(restart)
         self._random = random
@@ -109,7 +110,7 @@ class BrokerCore:
         self.has_started = False
         self.has_stopped = False
         """Whether everything is on disk, including the clean-shutdown marker, so that the process
-        may end."""
+        may exit."""
 
         traffic = TrafficCounts()
         self.pending_work = pending_work = PendingWork(traffic)
@@ -278,7 +279,7 @@ class BrokerCore:
             from kcluster.core.broker.authorization.authorizer import Authorization  # noqa: PLC0415 - often not needed
 
             self.context.authorization = Authorization(self.state)
-        # If the process ends without a controlled shutdown from here on, the marker is missing.
+        # If the process exits without a controlled shutdown from here on, the marker is missing.
         turn.disk.append(Delete(CLEAN_SHUTDOWN))
         self.checkpoints.load()
         self.replica_set.recover(turn, self._restart)
@@ -449,7 +450,8 @@ class BrokerCore:
                     self.channel.register(turn)
 
     def _died(self, message: bus.Died, received: Received, turn: Turn) -> None:
-        """An incarnation of a process has ended. A later one may already be running (REP-6)."""
+        """Handle the exit of one incarnation of a process. A later one may already be running
+        (REP-6)."""
         id, incarnation = message.id, message.incarnation
         if id == self.state.broker_id or not self.peers.ended(id, incarnation):
             return
@@ -536,7 +538,8 @@ class BrokerCore:
     # --- replication ----------------------------------------------------------------------
 
     def _role_changed(self, replica: Replica, turn: Turn) -> None:
-        """Begin or end to coordinate the ids of this partition, if it belongs to a coordinator."""
+        """Start or stop the coordinator for this partition, if it belongs to a coordinator's
+        internal topic."""
         self.groups.role_changed(replica, turn)
         self.transactions.role_changed(replica, turn)
         if self.context.used_shares is not None or replica.tp.topic == SHARE_STATE_TOPIC:

@@ -9,8 +9,8 @@ is one way for all leaders. Commands for the share coordinator have a message of
 for their response in the same way.
 
 Messages may be lost, so a request without a response ends after `RESPONSE_MS`, or when the broker's
-process has ended. The sender may then repeat it. When it has got a response, no earlier request may
-have an effect any more: a late marker would end the next transaction of the same producer. So a
+process has exited. The sender may then repeat it. When it has got a response, no earlier request
+may have an effect any more: a late marker would end the next transaction of the same producer. So a
 broker serves the Kafka requests of another one at once and in order, or never.
 """
 
@@ -36,7 +36,7 @@ RESPONSE_MS: Final = 3_000
 OnResponse = Callable[[Turn, Any], None]
 """(turn, response). The response is None when none has arrived."""
 OnPayload = Callable[[Turn, memoryview | None], None]
-"""The same, with the bytes of the response."""
+"""Called with the turn and the bytes of the response, or None when none has arrived."""
 
 
 class OpenBusRequest(Waiter):
@@ -88,7 +88,8 @@ class BusRequests:
         turn.send(broker_id, bus.ShareRequest(correlation), [commands])
 
     def _wait(self, turn: Turn, broker_id: int, done: OnPayload, wait_ms: int) -> tuple[int, int]:
-        """Wait for the response to the next request. Returns its number and correlation id."""
+        """Register the next request as open, with a deadline for its response. Return its number
+        and correlation id."""
         number = self._next_number
         self._next_number += 1
         # Correlation ids have 32 bits, with a sign. A late response to the previous incarnation

@@ -172,7 +172,8 @@ class Checkpoints:
         return sorted(self.depending.get(path, ()))
 
     def settled(self) -> None:
-        """The disk has carried out all writes of the turn."""
+        """Forget which logs depend on this turn's checkpoint writes, because the disk has completed
+        them."""
         self.depending.clear()
 
     def _lower_all(self, turn: Turn, tp: TopicPartition, offset: int) -> None:

@@ -76,7 +76,8 @@ def _described(
 
 
 def _why_kept(log: PartitionLog, turn: Turn) -> tuple[str, int, int]:
-    """One of `Kept`, with `value` and `limit` as in `CleanedLog`."""
+    """Return why the oldest records of a log were not deleted or compacted: one of `Kept`, with
+    `value` and `limit` as in `CleanedLog`."""
     config, oldest = log.config, log.chain.items[0]
     is_active = oldest is log.chain.active
     if not log.size_bytes:

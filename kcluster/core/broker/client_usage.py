@@ -1,4 +1,4 @@
-"""Notes how the client of a TCP connection produces and fetches, for `ClientConnection`.
+"""Records how the client of a TCP connection produces and fetches, for `ClientConnection`.
 
 The general path calls this before request faults act. The fast path only repeats requests that the
 general path has seen, so it only clears `has_one_record`.
@@ -33,7 +33,8 @@ SINGLE_USE_MS: Final = 10_000
 def note(
     connection: Connection, api_key: int, request: Any, image: ClusterImage, now_ms: int
 ) -> None:
-    """Take note of a request of one of the NOTED_APIS."""
+    """Record in the connection what a Produce, Fetch or ShareFetch request shows about its client:
+    acks, isolation level and topics."""
     if api_key == PRODUCE:
         connection.has_one_record = False
         if connection.acks is None:

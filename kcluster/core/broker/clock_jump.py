@@ -3,9 +3,9 @@
     MoveClock --> abort overdue transactions, delete expired ids, offsets and old segments,
                   compact logs --> ClockMoved, when all this is committed or on disk
 
-The tasks are those of `upkeep.py`, in an order in which none has to be repeated: open transactions
-keep offsets from expiring, and records from being compacted. Each one works in portions, so that
-clients are served in between.
+The tasks are those of `periodic_tasks.py`, in an order in which none has to be repeated: open
+transactions keep offsets from expiring, and records from being compacted. Each one works in
+portions, so that clients are served in between.
 """
 
 from __future__ import annotations
@@ -90,7 +90,8 @@ class ClockJump(msgspec.Struct, eq=False, dict=True):
         return not self._logs
 
     def _tell_followers(self, turn: Turn) -> bool:
-        """Wait until the in-sync followers know where the logs of this broker begin."""
+        """Whether the in-sync followers know the log start offsets of all partitions that this
+        broker leads."""
         return all(
             follower.stream is not None
             and follower.stream.log_start_offset >= replica.log.log_start_offset

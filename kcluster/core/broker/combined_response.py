@@ -15,8 +15,9 @@ T = TypeVar("T")
 
 class CombinedResponse(Generic[T]):
     def __init__(self, turn: Turn, count: int, then: Callable[[Turn, list[T]], None]) -> None:
-        """`then` is called once with all `count` responses, in the order of the parts, as soon as
-        the last one is known. When `count` is 0, it is called at once."""
+        """Collect the responses to `count` parts. `then` is called once with all `count` responses,
+        in the order of the parts, as soon as the last one is known. When `count` is 0, it is called
+        at once."""
         self._responses: list[Any] = [None] * count
         self._missing = count
         self._then = then

@@ -13,8 +13,8 @@ only when no log was due or a compaction failed, as Kafka's `LogCleaner.CleanerT
 does not compact a failed log again until the broker restarts. Here it is tried again after
 `FAILURE_PAUSE` backoffs, and other logs are compacted meanwhile.
 
-The supervisor starts the compactor and reports its end, because only the parent of a process
-reliably learns that it has ended. Messages may be lost, so the broker repeats its request with the
+The supervisor starts the compactor and reports its exit, because only the parent of a process
+reliably learns that it has exited. Messages may be lost, so the broker repeats its request with the
 same number until it receives the report.
 """
 
@@ -45,7 +45,7 @@ FAILURE_PAUSE: Final = 4
 takes time to resolve."""
 
 REPEAT_MS: Final = 1000
-"""The interval at which the broker repeats its request for a compactor until that has ended."""
+"""The interval at which the broker repeats its request for a compactor until that has exited."""
 
 LEAST_BACKOFF_MS: Final = 10
 """Used when `log.cleaner.backoff.ms` is lower. Kafka allows 0, which would cause constant load."""

@@ -42,13 +42,13 @@ class OpenRequest(Protocol):
 
 
 class Gate(Protocol):
-    """Looks at the requests of a client that has to authenticate."""
+    """Decides which requests of a connection may be served while its client has to authenticate."""
 
     def admits(self, frame: memoryview, turn: Turn) -> bool:
         """Whether this frame is a request that may be served now."""
 
     def handshake(self, call: Any, mechanism: str, turn: Turn) -> Any:
-        """The client wants to authenticate with this mechanism. Returns the response, or None
+        """Handle a SaslHandshake request for this mechanism. Returns the response, or None
         when it comes later. `call` is a `Call`, which belongs to a higher layer."""
 
     @property
@@ -56,7 +56,7 @@ class Gate(Protocol):
         """Whether the client has chosen a mechanism, so that `authenticate` may be called."""
 
     def authenticate(self, call: Any, token: bytes, turn: Turn) -> None:
-        """The client has sent a token of its mechanism."""
+        """Handle a SaslAuthenticate request with a token of the client's mechanism."""
 
 
 class Connection(msgspec.Struct, eq=False):
@@ -80,14 +80,16 @@ class Connection(msgspec.Struct, eq=False):
     client_id: str | None = None
     """The client id in the first request. Clients send the same one in all others."""
     user: str = ""
-    """Who the client is: the name behind `User:` in an ACL."""
+    """The client's user name, which follows `User:` in an ACL."""
     gate: Gate | None = None
-    """None when the client need not authenticate, or has done so for as long as it likes."""
+    """None when the client need not authenticate, or has authenticated and its session never
+    expires."""
     software: str = ""
     """The name of the client library, if the client has sent it (KIP-511)."""
     software_version: str = ""
     acks: int | None = None
-    """`client_usage.py` sets this field and the following ones: see `ClientConnection`."""
+    """The acks of the last Produce request. `client_usage.py` sets this field and the following
+    ones: see `ClientConnection`."""
     is_idempotent: bool = False
     is_transactional: bool = False
     first_write_ms: int = 0
@@ -101,6 +103,6 @@ class Connection(msgspec.Struct, eq=False):
         self.user = self.origin.user or ANONYMOUS
 
     def introduce(self, software: str, version: str) -> None:
-        """Note what the client says in ApiVersions about its software."""
+        """Store the name and version of the client library, from an ApiVersions request."""
         self.software = software[:NAME_CHARACTERS]
         self.software_version = version[:NAME_CHARACTERS]

@@ -69,9 +69,9 @@ class Call(msgspec.Struct, eq=False):
     mute_ms: int = 0
     """For how long the connection is not read after the response."""
     faulty_response: FaultyResponse | None = None
-    """The fault that its response meets."""
+    """The injected fault that will change its response."""
     restriction: ChangedResponse | None = None
-    """What ACLs change in its response."""
+    """The filter that applies the ACLs to its response."""
     metered: Metered | None = None
     """The client's quotas, if it has any. Only then are the following fields used."""
     size: int = 0
@@ -94,7 +94,8 @@ class Call(msgspec.Struct, eq=False):
 
     @property
     def needs_response(self) -> bool:
-        """Whether `response` has to be called with a decoded response."""
+        """Whether `respond` has to be called with a decoded response, because a quota, a fault or
+        an ACL may change it."""
         return (
             self.metered is not None
             or self.faulty_response is not None
@@ -164,7 +165,7 @@ class ChangedResponse(Protocol):
 
 class FaultyResponse(Protocol):
     def of(self, call: Call, response: Message, turn: Turn) -> Message | None:
-        """The response with an error. None when nothing is sent now."""
+        """Return the response with the fault's error, or None when nothing is sent now."""
 
     def error_for(self, topic: str, partition: int) -> int:
         """The error that this partition gets; 0 for none."""

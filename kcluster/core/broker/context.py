@@ -64,11 +64,13 @@ class BrokerContext(msgspec.Struct, eq=False, dict=True):
     """None until this broker has something to do for a share group: see `shares`."""
 
     def sees(self, connection: Connection) -> Sees:
-        """Which topics ACLs let a client see."""
+        """Return a function that tells whether ACLs let the client describe a topic, or None if it
+        may describe all topics."""
         return None if self.authorization is None else self.authorization.sees(connection)
 
     def may_read(self, call: Call, turn: Turn) -> Callable[[str], bool]:
-        """Which topics ACLs let a client read. A refusal is reported."""
+        """Return a function that tells whether ACLs let the client read a topic. It reports each
+        denial."""
         return (
             (lambda _: True) if self.authorization is None else self.authorization.may(call, turn)
         )

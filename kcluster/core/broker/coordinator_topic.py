@@ -158,10 +158,12 @@ class CoordinatorTopic(ABC, Generic[S]):
 
     @abstractmethod
     def creatable(self) -> CreatableTopic:
-        """How to create the topic when its coordinator is first needed."""
+        """Return the CreateTopics entry with which the topic is created when its coordinator is
+        first needed."""
 
     def _creatable(self, partitions: int, factor: int, **configs: str) -> CreatableTopic:
-        """`configs` are settings of the topic, with "_" in place of "."."""
+        """Build the CreateTopics entry for this compacted topic. `configs` are settings of the
+        topic, with "_" in place of "."."""
         configs |= {"cleanup_policy": "compact", "compression_type": "producer"}
         return CreatableTopic(
             name=self.name,

@@ -38,7 +38,8 @@ class FetchEvents:
         may_read: Callable[[str], bool],
         turn: Turn,
     ) -> None:
-        """Call this before a Fetch request is handled, until the connection `has_fetched`."""
+        """Emit an event that says that a client has begun to read. Call this before a Fetch request
+        is handled, until the connection `has_fetched`."""
         names = self._state.image.topic_names
         named = [(each.topic or names.get(each.topic_id, ""), each) for each in request.topics]
         allowed = [(name, topic) for name, topic in named if not name or may_read(name)]

@@ -78,7 +78,8 @@ class CachedPartition(msgspec.Struct, eq=False):
             self.session.fetch.wake()
 
     def note(self, read: PartitionData, replica: Replica | None) -> bool:
-        """Take note of what a fetch has read. Returns whether that is news for the client."""
+        """Record what a fetch has read from this partition. Return whether the response must
+        include the partition, because something is new for the client."""
         if read.error_code or replica is None:
             self.watch(None)
             return True
@@ -96,8 +97,9 @@ class CachedPartition(msgspec.Struct, eq=False):
         return False
 
     def sent(self, reported: tuple[int, int] | None, *, rotates: bool) -> None:
-        """A response has this partition. With `rotates`, later fetches read the other partitions
-        first, so that each gets its turn when `max_bytes` is too small for all."""
+        """Record that a response has included this partition. With `rotates`, later fetches read
+        the other partitions first, so that each gets its turn when `max_bytes` is too small for
+        all."""
         self.reported = reported
         if rotates:
             self.place = next(self.session.places)

@@ -120,7 +120,8 @@ class Forwards:
         self._pending[correlation] = pending
         self._pending_bytes += len(pending.body)
         if is_full:
-            # The controller has been away for long. The request ends without having been sent.
+            # The controller has been unreachable for a long time. The request ends without having
+            # been sent.
             self._deadlines.add(turn, 1, pending)
             return
         self._deadlines.add(turn, timeout_ms + GRACE_MS, pending)
@@ -133,8 +134,9 @@ class Forwards:
         turn.send(COORDINATOR, message, [pending.body])
 
     def controller_is_heard(self, turn: Turn, incarnation: int) -> None:
-        """This incarnation of the controller has responded to a heartbeat, so it can be reached:
-        send it the requests that it may not have received."""
+        """Resend the requests that the controller may not have received. Call this when this
+        incarnation of the controller has responded to a heartbeat, which shows that it is
+        reachable."""
         is_new = incarnation != self._controller
         self._controller = incarnation
         for pending in self._pending.values():

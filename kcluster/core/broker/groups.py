@@ -51,7 +51,8 @@ class Groups(CoordinatorTopic["GroupShard"]):
         random: Random,
         shares: Callable[[], share_table.Broker],
     ) -> None:
-        """`shares` is called when the first share group is needed."""
+        """Create the group coordinator of a broker. `shares` is called when the first share group
+        is needed."""
         super().__init__(state, pending_work, forwards, OFFSETS_TOPIC)
         self._random = random
         self._shares = shares
@@ -82,8 +83,9 @@ class Groups(CoordinatorTopic["GroupShard"]):
         )
 
     def all_groups(self) -> Iterator[AnyGroup | ShareGroup]:
-        """Raises ApiError with COORDINATOR_LOAD_IN_PROGRESS while a shard is being loaded, because
-        the list would be incomplete."""
+        """Yield all groups that this broker coordinates. Raises ApiError with
+        COORDINATOR_LOAD_IN_PROGRESS while a shard is being loaded, because the list would be
+        incomplete."""
         for _, shard in sorted(self.shards.items()):
             shard.check_active()
             for _, group in sorted(shard.groups.items()):
@@ -144,7 +146,8 @@ class Groups(CoordinatorTopic["GroupShard"]):
     # --- settings -------------------------------------------------------------------------
 
     def settings_changed(self) -> None:
-        """Settings have changed. They apply to each member from its next heartbeat on."""
+        """Pass the changed settings to all shards. They apply to each member from its next
+        heartbeat on."""
         if self.shards:
             settings = self._settings()
             for shard in self.shards.values():
@@ -224,7 +227,8 @@ class Groups(CoordinatorTopic["GroupShard"]):
         return has_more
 
     def acls_changed(self) -> None:
-        """Subscriptions by patterns may get other topics now."""
+        """Have subscriptions by regular expression resolved again, because the changed ACLs may let
+        them match other topics."""
         for shard in self.shards.values():
             shard.topics_changed(set())
 

@@ -70,8 +70,8 @@ def held(state: BrokerState, topic: str, partition: int, current_leader_epoch: i
 
 
 def current(broker_state: BrokerState, peers: Peers, topic: str, partition: int) -> tuple[int, int]:
-    """(leader, leader epoch) as far as this broker knows; both -1 when there is no leader, or when
-    its process has ended."""
+    """Return the (leader id, leader epoch) of a partition as far as this broker knows. Both are -1
+    when there is no leader, or when its process has exited."""
     state = broker_state.image.partition(TopicPartition(topic, partition))
     if state is None or state.leader == NO_LEADER or peers.is_dead(state.leader):
         return NO_LEADER, NO_EPOCH

@@ -44,7 +44,8 @@ class MetadataUpdates(msgspec.Struct, eq=False):
     _compactions: Compactions
 
     def registered(self, message: bus.Registered, received: Received, turn: Turn) -> bool:
-        """The controller has registered this broker. Returns False when the message is outdated."""
+        """Replace the broker's metadata with the full copy that the controller sends on
+        registration. Return False when the message is outdated."""
         state = self._state
         if message.incarnation != state.incarnation or state.is_closing or not received.payload:
             return False
@@ -69,7 +70,8 @@ class MetadataUpdates(msgspec.Struct, eq=False):
         return True
 
     def changed(self, message: bus.MetadataDelta, received: Received, turn: Turn) -> bool:
-        """The metadata has changed. Returns False when the message is outdated."""
+        """Apply the next metadata records from the controller. Return False when the message is
+        outdated."""
         state = self._state
         next_offset = state.image.next_offset
         if not state.has_image or message.end_offset <= next_offset or not received.payload:
@@ -128,7 +130,8 @@ class MetadataUpdates(msgspec.Struct, eq=False):
                     context.pending_work.mark_dirty(replica)
 
     def _apply(self, changes: Changes, turn: Turn) -> None:
-        """Apply everything except for settings."""
+        """Apply the metadata changes other than settings: those of partitions, topics and
+        brokers."""
         state, context = self._state, self._context
         self._roles.queue_changes(changes, turn)
         names = state.image.topic_names

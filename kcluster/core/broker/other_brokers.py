@@ -2,7 +2,7 @@
 
 **Probes.** When a leader fails, its clients notice that their connections break, and within a
 millisecond they request Metadata from another broker. The supervisor's notice that the leader has
-ended often arrives there later. If the response named the failed leader again, librdkafka would
+exited often arrives there later. If the response named the failed leader again, librdkafka would
 wait for up to a second before its next request (seen with 2.16). So the broker first sends a probe
 to the leaders concerned. A running broker replies within one round trip on the bus.
 
@@ -34,7 +34,7 @@ LISTED_MS: Final = 10_000
 """How long Metadata lists a broker after it was fenced. By then, clients use other leaders."""
 
 STOPPED_LISTED_MS: Final = 1000
-"""The same after a controlled shutdown."""
+"""How long Metadata lists a broker after its controlled shutdown."""
 
 
 class OtherBrokers:

@@ -1,8 +1,9 @@
 """Which other processes of the cluster are running, as far as this broker knows.
 
-The metadata says which brokers are registered. The supervisor reports the end of a process earlier,
-before the controller has fenced the broker. Each start of a process has a higher incarnation than
-the one before. So messages from a lower incarnation than the highest known one are ignored.
+The metadata says which brokers are registered. The supervisor reports the exit of a process
+earlier, before the controller has fenced the broker. Each start of a process has a higher
+incarnation than the one before. So messages from a lower incarnation than the highest known one are
+ignored.
 """
 
 from __future__ import annotations
@@ -21,17 +22,18 @@ class Peers:
     """The running processes. This class implements `Membership`, which leaders use."""
 
     def __init__(self, state: BrokerState, controller_restarted: Callable[[Turn], None]) -> None:
-        """`controller_restarted` is called when a message shows that the controller's process is a
-        new one."""
+        """Track the processes of the cluster. `controller_restarted` is called when a message shows
+        that the controller's process is a new one."""
         self._state = state
         self._controller_restarted = controller_restarted
         self._incarnations: dict[int, int] = {}
         """The highest known incarnation of each process, by its id on the bus."""
         self._dead: dict[int, int] = {}
-        """The highest incarnation that is known to have ended, by process id."""
+        """The highest incarnation that is known to have exited, by process id."""
 
     def is_dead(self, broker_id: int) -> bool:
-        """Whether the incarnation of this broker that the metadata names is known to have ended."""
+        """Whether the incarnation of this broker that the metadata names is known to have
+        exited."""
         broker = self._state.image.brokers.get(broker_id)
         return broker is not None and self._dead.get(broker_id, -1) >= broker.incarnation
 
@@ -60,8 +62,8 @@ class Peers:
     # --- messages and metadata ------------------------------------------------------------
 
     def is_from_running_process(self, event: Received, turn: Turn) -> bool:
-        """False for a message that an incarnation sent before it ended (see
-        `wire/bus/servers.py`)."""
+        """Whether a message comes from the current incarnation of its sender, and not from one that
+        has exited since (see `wire/bus/servers.py`)."""
         source = event.source
         if source < 0 and source != COORDINATOR:  # the supervisor, or a control connection
             return True
@@ -75,14 +77,16 @@ class Peers:
         return True
 
     def started(self, id: int, incarnation: int) -> bool:
-        """An incarnation of a process has started. Returns False when that was known."""
+        """Record that an incarnation of a process has started. Return False if that was already
+        known."""
         is_new = incarnation > self._incarnations.get(id, 0)
         if is_new:
             self._incarnations[id] = incarnation
         return is_new
 
     def ended(self, id: int, incarnation: int) -> bool:
-        """An incarnation of a process has ended. Returns False when that was known."""
+        """Record that an incarnation of a process has exited. Return False if that was already
+        known."""
         is_new = incarnation > self._dead.get(id, -1)
         if is_new:
             self._dead[id] = incarnation

@@ -13,7 +13,8 @@ if TYPE_CHECKING:
 
 
 class Retried(Protocol):
-    """A fetch that waits until there is more to read."""
+    """Work that runs at the end of a turn when it has been woken, such as a fetch that waits until
+    there is more to read."""
 
     def retry(self, turn: Turn) -> None: ...
 
@@ -33,8 +34,9 @@ class PendingWork:
             self.replicas.append(replica)
 
     def staged(self, replica: Replica, base_offset: int, end_offset: int, batch: Buffer) -> None:
-        """`batch` was appended to the log of a partition that this broker leads. The offsets are
-        its first one, inclusive, and its end, exclusive."""
+        """Record that `batch` was appended to a partition that this broker leads, so that it is
+        counted and replicated in this turn. `base_offset` is inclusive, and `end_offset` is
+        exclusive."""
         leader = replica.leader
         assert leader is not None
         if not leader.tail:
@@ -44,8 +46,8 @@ class PendingWork:
         self.mark_dirty(replica)
 
     def damaged(self, replica: Replica, error: CorruptLogError) -> ApiError:
-        """A read found damaged bytes: take the log offline, so that nothing is read from it again
-        (C3). Returns the error for the client."""
+        """Take a log offline after a read has found damaged bytes, so that nothing is read from it
+        again (C3). Return the error for the client."""
         replica.log.fail(str(error), is_damage=True)
         self.mark_dirty(replica)
         return ApiError(ErrorCode.KAFKA_STORAGE_ERROR, str(error))

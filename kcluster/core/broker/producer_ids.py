@@ -1,6 +1,6 @@
 """Gives producer ids to producers, from blocks that the controller allocates (KIP-730).
 
-The broker requests another block when it has used all ids of the current one. When it ends, the
+The broker requests another block when it has used all ids of the current one. When it exits, the
 remaining ids of its block are never used. There are 2^63 of them, and none is given twice.
 
 With `--like-kafka`, producers do not wait for the first block, but are refused meanwhile, as by
@@ -20,7 +20,7 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.bus.servers import AllocateProducerIds, ProducerIdBlock
 
 OnProducerId = Callable[[Turn, ErrorCode, int], None]
-"""(turn, error, producer id)."""
+"""Called with the turn, an error code and the new producer id."""
 
 ASK_AGAIN_MS: Final = 500
 """How long the broker waits for a block before it repeats its request."""
@@ -70,7 +70,6 @@ class ProducerIds:
         self.look(turn)
 
     def look(self, turn: Turn) -> None:
-        """Request a block if a producer waits."""
         if self._waiting:
             self._request_block(turn)
 

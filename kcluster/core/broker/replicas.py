@@ -157,7 +157,8 @@ class Replicas(msgspec.Struct, eq=False):
                 replica.log.checkpoint(turn)
 
     def damage_is_known(self, turn: Turn) -> None:
-        """The controller knows which logs are damaged: remove the files that mark them."""
+        """Remove the files that mark logs as damaged. Call this when the controller knows about the
+        damage."""
         for tp in self.damaged:
             replica = self._state.replicas.get(tp)
             if replica is not None and not replica.offline:
@@ -317,7 +318,7 @@ class Replicas(msgspec.Struct, eq=False):
         return replica
 
     def settled(self) -> None:
-        """The disk has carried out all operations of the turn."""
+        """Forget this turn's renames and checkpoint writes, because the disk has completed them."""
         self.moved.clear()
         self._checkpoints.settled()
 

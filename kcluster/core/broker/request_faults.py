@@ -1,18 +1,18 @@
 """Lets requests of clients fail on demand: see `RequestFault` in
 `kcluster/wire/bus/request_fault.py`.
 
-    request -> RequestFaults.begin -> refused, late or ignored: no handler sees it, or only later
-                                  `-> handler -> response -> FaultyResponse: an error, late, or none
+    request -> RequestFaults.inject -> refused, late or ignored: no handler sees it, or only later
+                                  `-> handler -> response -> ResponseFault: an error, late, or none
 
 A broker imports this module when it gets its first fault of this kind. While it has one, all
-requests take the general way through `requests.py`.
+requests take the general path through `requests.py`.
 
 A request that only reads has no effect that an error could prevent. So its handler always runs, and
 the error is put into the response, which then has everything else that clients need, such as the
 brokers in the response to Metadata.
 
 An incremental fetch (KIP-227) counts as a request for all partitions of its session. The errors of
-fetch sessions strike only such fetches, and as a whole, as in Kafka.
+fetch sessions apply only to such fetches, and as a whole, as in Kafka.
 """
 
 from __future__ import annotations
@@ -78,7 +78,8 @@ class Late(Waiter):
 
 
 class FaultyResponse:
-    """What happens to the response of a request that takes effect."""
+    """Applies an injected fault to the response of a request whose handler has run: an error, a
+    delay, no response, or a closed connection."""
 
     def __init__(self, faults: RequestFaults, number: int, fault: RequestFault) -> None:
         self._faults = faults
@@ -91,7 +92,7 @@ class FaultyResponse:
         return self._fault.error if _is_meant(self._fault, topic, partition) else 0
 
     def of(self, call: Call, response: Message, turn: Turn) -> Message | None:
-        """The response with the error. None when nothing is sent now."""
+        """Return the response with the fault's error, or None when nothing is sent now."""
         fault = self._fault
         response = copy.deepcopy(response)  # some responses are shared by several requests
         if self.refused is not None:
@@ -131,11 +132,13 @@ class RequestFaults(msgspec.Struct, eq=False):
     _struck: dict[int, int] = {}
     """How many of them have failed."""
     _unreported: dict[int, FaultStruck] = {}
-    """What has met each fault in this turn."""
+    """For each fault, the requests that it has hit in this turn, which are not yet reported to the
+    supervisor."""
     late: dict[Late, None] = {}
 
     def set(self, faults: Mapping[int, RequestFault], turn: Turn) -> None:
-        """Replace the faults. What the ended ones hold back goes on."""
+        """Replace the active faults. Requests and responses that a removed fault was delaying
+        continue at once."""
         self._faults = faults
         self._seen = {number: self._seen.get(number, 0) for number in faults}
         self._struck = {number: self._struck.get(number, 0) for number in faults}
@@ -145,8 +148,8 @@ class RequestFaults(msgspec.Struct, eq=False):
         self.report(turn)
 
     def begin(self, call: Call, request: Message, frame: memoryview, turn: Turn) -> Message | None:
-        """Let a request fail if it is its turn. Returns what its handler gets, or None when no
-        handler is called now."""
+        """Apply the fault that this request triggers, if any. Return the request for the handler,
+        or None when no handler is called now."""
         connection = call.connection
         number, connection.postponed = connection.postponed, 0
         fault = self._faults.get(number)
@@ -259,7 +262,7 @@ class RequestFaults(msgspec.Struct, eq=False):
         self._deadlines.add(turn, wait_ms, late)
 
     def _due(self, call: Call, request: Message) -> int:
-        """The number of the fault that this request meets, or 0."""
+        """Return the number of the fault that this request triggers, or 0 for none."""
         for number, fault in self._faults.items():
             if not self._matches(fault, call, request):
                 continue
@@ -304,7 +307,8 @@ class RequestFaults(msgspec.Struct, eq=False):
         return self._sessions.find(id, call.connection.user)
 
     def topic_filter(self, fault: RequestFault) -> Callable[[Struct], bool]:
-        """Whether a fault is meant for this topic of a request or a response."""
+        """Return a function that tells whether the fault applies to a topic of a request or a
+        response."""
         topic = self._state.image.topics.get(fault.topic)
 
         def is_selected(named: Struct) -> bool:

@@ -211,7 +211,8 @@ class Roles(msgspec.Struct, eq=False):
     # --- replication ----------------------------------------------------------------------
 
     def opened(self, message: bus.Open, received: Received, turn: Turn) -> None:
-        """A follower opens streams for partitions that this broker leads."""
+        """Open the replication streams that a follower requests for partitions that this broker
+        leads, or refuse them."""
         refused: list[bus.RefuseEntry] = []
         for entry in message.entries:
             error = self._open(received.source, received.source_epoch, entry, turn)
@@ -252,7 +253,8 @@ class Roles(msgspec.Struct, eq=False):
         return ErrorCode.NONE
 
     def _open_early(self, key: PartitionKey, turn: Turn) -> None:
-        """A partition's metadata is applied: open the streams that waited for that."""
+        """Open the streams that followers requested before this broker had applied the partition's
+        metadata."""
         for source, open in self._early.pop(key, {}).items():
             error = self._open(source, open.incarnation, open.entry, turn)
             if error:

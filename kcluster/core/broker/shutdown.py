@@ -8,7 +8,7 @@
                                   marked: checkpoints, then the clean-shutdown marker, are written
                                      |  they are on disk
                                      v
-                                  complete: the process may end
+                                  complete: the process may exit
 
 The marker means that the next start may trust all logs as they are. So it is written after
 everything else is on disk, and not at all when a log has failed (INV-18).
@@ -35,7 +35,7 @@ LEAVE_MS: Final = 5000
 """How long the broker waits until its leaderships have moved to other brokers."""
 
 CLOSE_MS: Final = 10_000
-"""How long the broker waits for its syncs. Then it ends without the marker."""
+"""How long the broker waits for its syncs. Then it exits without the marker."""
 
 
 class Stage(enum.IntEnum):

@@ -1,7 +1,7 @@
 """The state of a broker: its identity, the cluster's metadata, and its replicas.
 
-All other files of this package may read it. It has no behaviour: the files that receive news, such
-as `controller_channel.py` and `metadata_updates.py`, write it.
+All other files of this package may read it. It has no behaviour: the files that receive updates,
+such as `controller_channel.py` and `metadata_updates.py`, write it.
 """
 
 from __future__ import annotations

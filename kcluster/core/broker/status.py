@@ -185,7 +185,8 @@ class Status(msgspec.Struct, eq=False):
 
 
 def _figures(replica: Replica) -> tuple[object, ...]:
-    """Everything that `Replicas.describe` depends on, in a form that is cheap to compare."""
+    """Return everything that `LocalReplicas.describe` depends on, in a form that is cheap to
+    compare."""
     log = replica.log
     return (
         replica.leader_epoch, replica.leader is not None, replica.is_in_sync, replica.offline,

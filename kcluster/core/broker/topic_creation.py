@@ -1,4 +1,4 @@
-"""Creates topics that no client has created with CreateTopics.
+"""Creates topics on the broker's own initiative, by sending CreateTopics to the controller.
 
 Metadata creates the topics that a client wants to use, and FindCoordinator creates
 `__consumer_offsets` for the first group.

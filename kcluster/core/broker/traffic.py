@@ -23,7 +23,8 @@ class TrafficCounts:
         self.by_topic[topic].bytes_out += size
 
     def keep(self, topics: Collection[str]) -> None:
-        """Remove the counts of all other topics, which were deleted."""
+        """Keep the counts of these topics. Those of all others, which were deleted, remain only in
+        the total."""
         for topic in [topic for topic in self.by_topic if topic not in topics]:
             _add(self._deleted, self.by_topic.pop(topic))
 

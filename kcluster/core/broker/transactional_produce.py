@@ -115,7 +115,8 @@ class TransactionalProduce:
     def _transactional(
         self, request: ProduceRequest
     ) -> tuple[set[Producer], dict[TopicPartition, int]]:
-        """The producers of the transactional batches, and `Waiting.sequences`."""
+        """Return the producers of a request's transactional batches, and the first sequence number
+        in each partition that has such a batch."""
         producers: set[Producer] = set()
         sequences: dict[TopicPartition, int] = {}
         for topic in request.topic_data:
@@ -159,7 +160,8 @@ class TransactionalProduce:
         del self._waiting[key]
 
     def _ask(self, turn: Turn, key: Key, partitions: list[TopicPartition], *, adds: bool) -> None:
-        """Raises ApiError when there is no coordinator."""
+        """Ask the transaction coordinator about these partitions, and continue with the queue when
+        it responds. Raise ApiError when there is no coordinator."""
 
         def responded(later: Turn, errors: dict[TopicPartition, ErrorCode]) -> None:
             self._refuse(key, errors)

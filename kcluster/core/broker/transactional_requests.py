@@ -37,7 +37,7 @@ BUSY_MS: Final = 1_000
 
 Respond = Callable[["Turn", ErrorCode, "Producer | None"], None]
 Act = Callable[["Turn", "TransactionShard", "TransactionalRequest"], None]
-"""(turn, shard, request): tries to carry out the request, and calls `request.done` with the
+"""(turn, shard, request): tries to carry out the request, and calls `request.on_result` with the
 result. It may raise ApiError instead."""
 
 

@@ -54,7 +54,8 @@ class EndedTransactions:
             self._aborted += 1
 
     def sum_up(self, turn: Turn) -> None:
-        """Report the number of the others, at most once in each period. Call this regularly."""
+        """Report how many transactions have ended without an event of their own, at most once in
+        each period. Call this regularly."""
         if (self._committed or self._aborted) and turn.now_ms - self._summed_up_ms >= PERIOD_MS:
             turn.trace(traces.TransactionsEnded(self._committed, self._aborted))
             self._committed = self._aborted = 0

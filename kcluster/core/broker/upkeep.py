@@ -66,30 +66,30 @@ class LagDue(Timer, msgspec.Struct):
 
 
 class RetentionDue(Timer, msgspec.Struct):
-    """Delete old segments."""
+    """The timer for deleting old segments."""
 
     rest: list[TopicPartition] = []
     """The logs that are still to be checked in this round; empty at the start of a round."""
 
 
 class OffsetsDue(Timer, msgspec.Struct):
-    """Delete expired offsets of groups."""
+    """The timer for deleting the expired offsets of groups."""
 
 
 class OverdueTransactionsDue(Timer, msgspec.Struct):
-    """Abort transactions that have lasted too long."""
+    """The timer for aborting transactions that have exceeded their timeout."""
 
 
 class TransactionalIdsDue(Timer, msgspec.Struct):
-    """Delete transactional ids that were not used for long."""
+    """The timer for deleting transactional ids that have not been used for a long time."""
 
 
 class ProducersDue(Timer, msgspec.Struct):
-    """Let the logs forget producers that have not written for long."""
+    """The timer for removing the state of producers that have not written for a long time."""
 
 
 class ClockJumpDue(Timer, msgspec.Struct):
-    """Do more of what is due since the cluster's clock was moved."""
+    """The timer for continuing the work that became due when the cluster's clock was moved."""
 
     message: MoveClock
     work: ClockJump
@@ -101,7 +101,7 @@ class FlushDue(Timer, msgspec.Struct):
 
 
 class MarksDue(Timer, msgspec.Struct):
-    """Write the checkpoint of high watermarks."""
+    """The timer for writing the checkpoint of high watermarks."""
 
 
 class RecoveryPointsDue(Timer, msgspec.Struct):

@@ -96,7 +96,7 @@ class Brokers:
         self._fenced_ms: dict[int, int] = {}
         """When each broker was last fenced; after a silent end, when its last heartbeat came."""
         self._outages_ms: dict[int, int] = {}
-        """How long each broker was away the last time."""
+        """The duration of each broker's last outage."""
         partitions.is_expected = self._is_expected
 
     # --- start ----------------------------------------------------------------------------
@@ -117,7 +117,7 @@ class Brokers:
             )
 
     def prolong(self, now_ms: int) -> None:
-        """Give all brokers a full session, because this process stood still and could not receive
+        """Give all brokers a full session, because this process was stalled and could not receive
         their heartbeats."""
         for session in self.sessions.values():
             session.deadline_ms = now_ms + self.session_timeout_ms
@@ -152,7 +152,7 @@ class Brokers:
     # --- registration ---------------------------------------------------------------------
 
     def refusal(self, message: Register) -> str:
-        """Why this registration is refused; empty when it is accepted."""
+        """Return why a broker's registration is refused, or an empty string if it is accepted."""
         if message.broker_id < 0:
             return f"{message.broker_id} is not a valid broker id: ids cannot be negative"
         known = self.image.brokers.get(message.broker_id)
@@ -226,8 +226,8 @@ class Brokers:
     # --- heartbeat ------------------------------------------------------------------------
 
     def session(self, source: int, source_epoch: int, broker_epoch: int) -> Session | None:
-        """The session of the broker that sent a message, or None when its incarnation or its broker
-        epoch is not the current one."""
+        """Return the session of the broker that sent a message, or None when its incarnation or its
+        broker epoch is not the current one."""
         session = self.sessions.get(source)
         if (
             session is None
@@ -252,8 +252,8 @@ class Brokers:
             self.partitions.elect(decision)
 
     def outage_ms(self, broker_id: int) -> int:
-        """How long the broker was away before it was last unfenced. Time before the start of this
-        controller does not count."""
+        """Return how long the broker was down before it was last unfenced. Time before the start of
+        this controller does not count."""
         return self._outages_ms.get(broker_id, 0)
 
     def _touch(self, session: Session, now_ms: int) -> None:
@@ -262,7 +262,7 @@ class Brokers:
         session.is_silent = False
 
     def heard_ms(self, session: Session) -> int:
-        """When the last message of the broker arrived (monotonic)."""
+        """Return the monotonic time at which the broker's last message arrived."""
         return session.deadline_ms - self.session_timeout_ms
 
     def forget(self, broker_id: int) -> None:
@@ -296,8 +296,8 @@ class Brokers:
         )
 
     def may_newly_shut_down(self) -> list[Session]:
-        """Brokers that may stop now, and have not been told so. They are told at once, instead of
-        at their next heartbeat."""
+        """Return the sessions of the brokers that may stop now and have not been told so. They are
+        told at once, instead of at their next heartbeat."""
         waiting = [s for _, s in sorted(self.sessions.items()) if s.shutdown_offset >= 0]
         return [s for s in waiting if not s.was_told_to_stop and self.may_shut_down(s)]
 
@@ -335,16 +335,16 @@ class Brokers:
         return min(deadlines) + -min(deadlines) % self._check_ms if deadlines else None
 
     def died(self, decision: Decision, broker_id: int, incarnation: int) -> None:
-        """This incarnation of a broker has ended. A later one may have registered meanwhile."""
+        """Fence a broker whose process has exited, unless a later incarnation has registered
+        meanwhile."""
         self._ended(broker_id, incarnation)
         broker = self.image.brokers.get(broker_id)
         if broker is not None and broker.incarnation <= incarnation:
             self.fence(decision, [broker_id], Cause.PROCESS_ENDED)
 
     def announced(self, decision: Decision, processes: Collection[ProcessState]) -> None:
-        """The supervisor has reported the state of all processes. Fence brokers whose processes
-        have ended. Brokers keep their sessions when they are not in the list, or have ended
-        silently."""
+        """Fence the brokers whose processes have exited, according to the supervisor's list of all
+        processes. A broker keeps its session if it is not in the list, or has ended silently."""
         self._announced = {process.id: process for process in processes}
         ended = []
         for process in sorted(processes, key=lambda process: process.id):

@@ -42,7 +42,7 @@ _UNCONFIGURED = {
 
 
 def check_resource(context: DecisionContext, resource: int, name: str) -> None:
-    """Raises ApiError when the resource does not exist or has no settings."""
+    """Raise ApiError if a config resource does not exist or has no settings."""
     image = context.image
     if resource == TOPIC_RESOURCE:
         if not name:
@@ -76,7 +76,8 @@ def definition_of(settings: Settings, resource: int, key: str) -> Definition | N
 
 
 def check_config(settings: Settings, resource: int, name: str, key: str, value: str) -> str:
-    """The value in the form in which it is stored. Raises ApiError when it is invalid."""
+    """Validate a setting's value, and return it as it is stored. Raises ApiError if it is
+    invalid."""
     if len(value) > LONGEST_VALUE:
         raise ApiError(
             ErrorCode.INVALID_CONFIG,
@@ -150,7 +151,7 @@ def has_stored_min_isr(settings: Settings) -> bool:
 
 
 def _check_min_isr(settings: Settings, broker: str, changes: Mapping[str, str | None]) -> None:
-    """Raises ApiError for a change of min.insync.replicas that eligible leader replicas forbid
+    """Raise ApiError for a change of min.insync.replicas that eligible leader replicas forbid
     (KIP-966, `ConfigurationControlManager.validateAlterConfig`). `broker` is "" for all brokers."""
     if MIN_ISR not in changes or not has_stored_min_isr(settings):
         return
@@ -164,7 +165,7 @@ def _check_min_isr(settings: Settings, broker: str, changes: Mapping[str, str | 
 
 
 def refuse_nulls(names: list[str]) -> None:
-    """Raises ApiError if there are any `names`: settings that need a value and have none."""
+    """Raise ApiError if `names`, the settings that need a value and have none, is not empty."""
     if names:
         raise ApiError(
             ErrorCode.INVALID_REQUEST, f"Null value not supported for : {', '.join(names)}"
@@ -191,7 +192,7 @@ _TOPIC_CONFIG, _DYNAMIC_DEFAULT, _STATIC, _DEFAULT = 1, 3, 4, 5
 
 
 def effective_configs(settings: Settings, overrides: dict[str, str]) -> list[tuple[str, str, int]]:
-    """(name, value, source) of each setting of a topic, sorted by name."""
+    """Return (name, value, source) for each setting of a topic, sorted by name."""
     found = []
     for name, definition in sorted(settings.definitions.topics.items()):
         if not definition.is_listed and name not in overrides:

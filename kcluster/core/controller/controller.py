@@ -65,29 +65,31 @@ LEADERS_RETURN_FACTOR = 2
 LEADERS_RETURN_LEAST_MS = 2_000
 LEADERS_RETURN_MOST_MS = 30_000
 """When a preferred leader is in sync again, it becomes the leader after twice the time that it was
-away, within these bounds.
+down, within these bounds.
 
 Its clients must be able to connect to it by then. They back off exponentially, so they may wait for
-about as long as the broker was away, and librdkafka neither reads nor writes the broker's
+about as long as the broker was down, and librdkafka neither reads nor writes the broker's
 partitions meanwhile. The current leader can serve them until then."""
 
 
 class SessionTimer(Timer):
-    """A broker's session may have expired."""
+    """Fires when a broker's session may have expired."""
 
 
 class StartTimer(Timer):
-    """Stop waiting for the expected brokers and elect leaders."""
+    """Fires when the controller should stop waiting for the expected brokers and elect leaders."""
 
 
 class RebalanceTimer(Timer, msgspec.Struct, eq=False):
-    """Make preferred leaders the leaders again. A periodic timer starts the next one."""
+    """Fires when preferred leaders should become the leaders again. A periodic timer starts the
+    next one."""
 
     is_periodic: bool
 
 
 class ControllerCore:
-    """`expected_brokers` are the ids of the brokers that a start waits for, for at most
+    """The controller's state machine, which turns messages and timers into metadata records. ¶
+    `expected_brokers` are the ids of the brokers that a start waits for, for at most
     `START_WAIT_MS`. `cluster_id` replaces the id of the cluster; when it is empty, the cluster
     keeps its id. `ignores_case` says whether the file system of the brokers ignores case."""
 
@@ -104,8 +106,8 @@ class ControllerCore:
     ) -> None:
         self.incarnation = incarnation
         self.settings = Settings(settings.static)
-        """A copy for the controller. The settings that the metadata has for all brokers take
-        precedence in it."""
+        """The controller's own copy of the settings. The settings that the metadata has for all
+        brokers take precedence in it."""
         self.random = random
         self.log = MetadataLog(files, incarnation)
         self.image = ClusterImage()
@@ -131,7 +133,7 @@ class ControllerCore:
 
     @property
     def has_stopped(self) -> bool:
-        """Whether the process may end: it was told to stop, and all records are on disk."""
+        """Whether the process may exit: it was told to stop, and all records are on disk."""
         return self.is_stopping and self.log.committed_offset == self.log.end_offset
 
     # --- events -----------------------------------------------------------------------------
@@ -207,7 +209,8 @@ class ControllerCore:
 
     @contextmanager
     def _deciding(self, turn: Turn) -> Iterator[Decision]:
-        """A new decision, which is appended to the log when the block ends without an exception."""
+        """Yield a new decision, and append it to the metadata log if the block ends without an
+        exception."""
         decision = self._decide(turn)
         yield decision
         self._commit(turn, decision)
@@ -312,8 +315,8 @@ class ControllerCore:
         self._heard_from_broker(turn)
 
     def _reply_to_heartbeat(self, session: Session, must_report: bool) -> None:
-        """`must_report`: tell the broker to register again. It keeps its broker epoch, and reports
-        the ends of its logs."""
+        """Respond to a broker's heartbeat. With `must_report`, the broker is told to register
+        again: it keeps its broker epoch, and reports the ends of its logs."""
         may_shut_down = self.brokers.may_shut_down(session)
         session.was_told_to_stop = may_shut_down
         self.outbox.respond(
@@ -428,7 +431,8 @@ class ControllerCore:
             self._heard_from_broker(turn)
 
     def _move_clock(self, event: Received, message: MoveClock, turn: Turn) -> None:
-        """The controller itself keeps the real time, because nothing that it does depends on it."""
+        """Record a jump of the cluster's clock in the metadata. The controller itself keeps the
+        real time, because nothing that it does depends on the cluster's clock."""
         by_ms = message.ahead_ms - self.image.clock.ahead_ms
         if by_ms > 0:
             with self._deciding(turn) as decision:
@@ -439,8 +443,8 @@ class ControllerCore:
     # --- time -----------------------------------------------------------------------------------
 
     def _heard_from_broker(self, turn: Turn) -> None:
-        """During a start, end it when all expected brokers have registered. The time limit for that
-        begins with the first broker."""
+        """Finish the cluster's startup if all expected brokers have registered. Otherwise start the
+        time limit for that, which begins with the first broker."""
         if not self.partitions.is_starting:
             return
         if self.brokers.are_all_back():

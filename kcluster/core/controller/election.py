@@ -52,8 +52,8 @@ class Rules(msgspec.Struct, frozen=True):
     """Chooses the leader when ISR and ELR are empty, or returns NO_LEADER. The argument has the
     replicas that were in them and have lost data."""
     elects: bool = True
-    """False at the start of the cluster, until the brokers have registered. A lost leader is not
-    replaced until then."""
+    """Whether leaders are elected. It is False at the start of the cluster, until the brokers have
+    registered. A lost leader is not replaced until then."""
 
 
 class ElectionResult(msgspec.Struct, frozen=True):
@@ -75,7 +75,7 @@ def next_state(
     preferred: int = NO_LEADER,
     assignment: Assignment | None = None,
 ) -> ElectionResult | None:
-    """The new state of a partition, or None when nothing changes.
+    """Return the new state of a partition, or None when nothing changes.
 
     `untrusted` replicas have lost data, and leave ISR and ELR. The `resigned` replica stops leading
     although it is in the ISR. The `preferred` replica becomes the leader if it is in the ISR and
@@ -145,7 +145,7 @@ def _eligible(
     min_isr: int,
     untrusted: Collection[int],
 ) -> tuple[list[int], list[int]]:
-    """(elr, last_known_elr) for this new `isr`."""
+    """Return the partition's (elr, last_known_elr) for the new ISR `isr`."""
     if len(isr) >= min_isr:
         # The high watermark moves again without the other replicas, so they may fall behind.
         return [], []

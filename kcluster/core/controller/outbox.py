@@ -39,7 +39,8 @@ still be under way otherwise."""
 
 
 class ForwardTimer(Timer):
-    """A response may have waited for the brokers for `FORWARD_WAIT_MS`."""
+    """Fires when a response may have waited `FORWARD_WAIT_MS` for the brokers to apply its
+    change."""
 
 
 class PendingResponse(msgspec.Struct):
@@ -64,7 +65,7 @@ class Outbox:
         self.image = image
         self.brokers = brokers
         self.pending: deque[PendingResponse] = deque()
-        """In ascending order of `offset`."""
+        """The responses that wait for a commit, in ascending order of `offset`."""
         self._unapplied: deque[UnappliedResponse] = deque()
         self._published_offset = log.end_offset
         """The end of the changes that were sent to the brokers. After a start, brokers are assumed

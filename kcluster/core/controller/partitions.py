@@ -72,8 +72,8 @@ class Partitions:
     # --- state of brokers and topics ------------------------------------------------------
 
     def registered(self, broker_id: int, logs: Iterable[LogEnd]) -> None:
-        """A new incarnation of a broker has registered, with the ends of its logs. Logs that were
-        offline before are online again, unless `logs` says otherwise."""
+        """Record the log ends with which a new incarnation of a broker has registered. Logs that
+        were offline before are online again, unless `logs` says otherwise."""
         self._offline.pop(broker_id, None)
         self.reported(broker_id, logs)
 
@@ -91,11 +91,11 @@ class Partitions:
         return topic is not None and log.topic not in ("", topic.name)
 
     def forget_reports(self, broker_id: int) -> None:
-        """The reported ends of the broker's logs are outdated."""
+        """Discard the log ends that a broker has reported, because they are outdated."""
         self._reports.pop(broker_id, None)
 
     def min_isr(self, topic: TopicImage) -> int:
-        """The topic's min.insync.replicas. It may be higher than the number of replicas.
+        """Return the topic's min.insync.replicas. It may be higher than the number of replicas.
 
         Like Kafka before 4.1, single brokers can have their own value. The lowest one counts,
         because a leader with that value commits records that an ELR would lack."""
@@ -122,7 +122,8 @@ class Partitions:
         )
 
     def unreported(self) -> set[int]:
-        """Brokers that have to report the ends of their logs, which unclean recovery needs."""
+        """Return the brokers that have to report the ends of their logs, which unclean recovery
+        needs."""
         unreported: set[int] = set()
         for topic_id, partition in sorted(self._lost):
             topic = self.image.topic_by_id(topic_id)
@@ -136,8 +137,8 @@ class Partitions:
     # --- events of brokers ----------------------------------------------------------------
 
     def fenced(self, decision: Decision, brokers: Collection[int], cause: str) -> None:
-        """These brokers were fenced. They lose their leaderships and, unless the cluster is
-        starting, leave the ISRs. All of them are handled in one step."""
+        """Take the leaderships away from fenced brokers and, unless the cluster is starting, remove
+        them from the ISRs. All of them are handled in one step."""
         for topic, state in self._states():
             if self.is_starting:
                 if state.leader in brokers:
@@ -201,8 +202,9 @@ class Partitions:
                 self._step(decision, topic, state, isr, Cause.LOG_FAILED)
 
     def configs_changed(self, decision: Decision, topics: Collection[str] | None) -> None:
-        """min.insync.replicas or unclean.leader.election.enable may have changed, for these topics
-        or (None) for all. This can clear an ELR, or allow an election."""
+        """Update the partitions of `topics` (None means all) after min.insync.replicas or
+        unclean.leader.election.enable may have changed. This can clear an ELR, or allow an
+        election."""
         for topic, state in self._states(topics):
             self._step(decision, topic, state, state.isr, Cause.CONFIG_CHANGED)
 
@@ -302,7 +304,8 @@ class Partitions:
         )
 
     def _refusal(self, state: PartitionChanged, broker_id: int, change: IsrChange) -> ErrorCode:
-        """Why a proposed ISR change is refused, or NONE. The order of checks is Kafka's."""
+        """Return the error with which a proposed ISR change is refused, or NONE. The order of
+        checks is Kafka's."""
         if (
             change.leader_epoch > state.leader_epoch
             or change.partition_epoch > state.partition_epoch
@@ -346,8 +349,8 @@ class Partitions:
     def _states(
         self, topics: Collection[str] | None = None
     ) -> Iterator[tuple[TopicImage, PartitionChanged]]:
-        """The partitions of these topics, or of all, sorted by topic name and index. The caller may
-        change partitions while it iterates."""
+        """Yield the partitions of these topics, or of all, sorted by topic name and index. The
+        caller may change partitions while it iterates."""
         for name in sorted(self.image.topics if topics is None else topics):
             topic = self.image.topics[name]
             for _, state in sorted(topic.partitions.items()):

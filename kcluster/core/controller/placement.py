@@ -41,9 +41,10 @@ def place(
     existing: Sequence[Sequence[int]] = (),
     load: Load | None = None,
 ) -> list[list[int]]:
-    """The replicas of each new partition, the preferred leader first. `existing` has the replicas
-    of the partitions that the topic has already. `load` avoids counting the partitions of the
-    cluster again when many topics are created. Raises ApiError with INVALID_REPLICATION_FACTOR."""
+    """Return the replicas of each new partition, the preferred leader first. `existing` has the
+    replicas of the partitions that the topic has already. `load` avoids counting the partitions of
+    the cluster again when many topics are created. Raises ApiError with
+    INVALID_REPLICATION_FACTOR."""
     live = initial_isr(image, sorted(image.brokers))
     fenced = [id for id in sorted(image.brokers) if id not in live]
     registered = len(live) + len(fenced)
@@ -65,17 +66,19 @@ def place(
 
 
 def initial_isr(image: ClusterImage, replicas: Sequence[int]) -> list[int]:
-    """The ISR of a new partition: those of its replicas that are running and not shutting down."""
+    """Return the ISR of a new partition: those of its replicas that are running and not shutting
+    down."""
     return [id for id in replicas if image.is_alive(id) and not image.brokers[id].is_shutting_down]
 
 
 class Load:
-    """How many of some partitions each broker has."""
+    """Counts the replicas and the preferred leaderships that each broker has in a set of
+    partitions."""
 
     def __init__(self, partitions: Iterable[Sequence[int]] = ()) -> None:
-        """`partitions` has the replicas of each partition."""
+        """Count `partitions`, which has the list of replicas of each partition."""
         self.leaders: Counter[int] = Counter()
-        """Of how many partitions each broker is the preferred leader."""
+        """For each broker, the number of partitions whose preferred leader it is."""
         self.replicas: Counter[int] = Counter()
         for replicas in partitions:
             self.count(replicas)
@@ -98,7 +101,7 @@ class Load:
 
 
 class _Move(NamedTuple):
-    """Another broker can take the place of the follower `source` among these replicas."""
+    """A possible move, in which another broker replaces the follower `source` in `replicas`."""
 
     replicas: list[int]
     source: int
@@ -123,7 +126,8 @@ class _Ring:
         """The load of the partitions that the topic had before."""
         self.topic = self.existing.copy()
         self.cluster = load.copy()
-        """This load and that of the topic include the partitions that were placed already."""
+        """The load of the whole cluster. Like that of the topic, it includes the partitions that
+        were placed already."""
 
     def assignments(self, partitions: int, replication_factor: int) -> list[list[int]]:
         placed = []
@@ -150,7 +154,8 @@ class _Ring:
         return self._spread(leader, [*others, *spare], replication_factor)
 
     def _rank_as_leader(self, broker: int) -> tuple[int, ...]:
-        """The replicas of existing partitions count, because `_even_out` cannot move them."""
+        """Return the sort key that puts the best leader for a new partition first. The replicas of
+        existing partitions count, because `_even_out_replicas` cannot move them."""
         in_topic = self.topic.leaders[broker], self.existing.replicas[broker]
         return *in_topic, self.cluster.leaders[broker], self.cluster.replicas[broker]
 
@@ -181,8 +186,9 @@ class _Ring:
         return False
 
     def _moves(self, placed: list[list[int]], source: int) -> dict[int, _Move]:
-        """For each broker that can get a replica while `source` loses one, the last move of the
-        shortest chain that does so. Each broker in between gets one replica and loses another."""
+        """Return, for each broker that can get a replica while `source` loses one, the last move of
+        the shortest chain that does so. Each broker in between gets one replica and loses
+        another."""
         moves: dict[int, _Move] = {}
         reached = [source]
         unreached = [id for id in self.live if id != source]
@@ -205,7 +211,8 @@ class _Ring:
         return others.count(self.racks[new]) <= others.count(self.racks[old])
 
     def _spread(self, leader: int, candidates: list[int], replication_factor: int) -> list[int]:
-        """The leader, and candidates from the racks that have the fewest replicas so far."""
+        """Return a partition's replicas: the leader, then candidates from the racks that have the
+        fewest replicas so far."""
         replicas = [leader]
         in_rack = Counter([self.racks[leader]])
         while len(replicas) < replication_factor:

@@ -1,6 +1,6 @@
 """The replicas of a partition during a reassignment, and when that is complete (KIP-455).
 
-    towards     current [1 2 3], wanted [4 2 3]   -->  replicas [4 2 3 1]  adding 4, removing 1
+    begun       current [1 2 3], wanted [4 2 3]   -->  replicas [4 2 3 1]  adding 4, removing 1
     completed   4 is in the ISR                   -->  replicas [4 2 3]
     cancelled                                     -->  replicas [2 3 1]
 
@@ -54,8 +54,8 @@ def of(state: PartitionChanged) -> Assignment:
 
 
 def towards(state: PartitionChanged, target: Sequence[int]) -> Assignment:
-    """The assignment during a reassignment to `target`: the wanted replicas in their order, then
-    those to remove."""
+    """Return the assignment during a reassignment to `target`: the wanted replicas in their order,
+    then those to remove."""
     original = of(state).original
     removing = sorted(set(state.replicas) - set(target))
     adding = sorted(set(target) - set(original))
@@ -65,8 +65,8 @@ def towards(state: PartitionChanged, target: Sequence[int]) -> Assignment:
 def completed(
     assignment: Assignment, isr: Sequence[int], min_isr: int
 ) -> tuple[Assignment, list[int]] | None:
-    """(assignment, ISR) after the reassignment, or None when it cannot be completed yet or there is
-    none. `min_isr` is min.insync.replicas."""
+    """Return (assignment, ISR) after the reassignment, or None when it cannot be completed yet or
+    there is none. `min_isr` is min.insync.replicas."""
     if not (assignment.adding or assignment.removing):
         return None
     target = assignment.target

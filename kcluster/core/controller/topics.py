@@ -56,7 +56,7 @@ class DecisionContext(msgspec.Struct, dict=True):
 
     @functools.cached_property
     def flat_names(self) -> dict[str, str]:
-        """The name of each topic, by its form in metrics. It is also computed once."""
+        """The name of each topic, by its form in metrics. It is computed once for each request."""
         return {metric_name(name): name for name in sorted(self.image.topics, reverse=True)}
 
     @functools.cached_property
@@ -67,7 +67,7 @@ class DecisionContext(msgspec.Struct, dict=True):
 
 
 def check_name(context: DecisionContext, name: str) -> None:
-    """Raises ApiError when no topic of this name can be created."""
+    """Raise ApiError if no topic of this name can be created."""
     if name == METADATA_TOPIC:
         raise ApiError(ErrorCode.INVALID_REQUEST, f"{name} is the metadata log of the controller")
     problem = topic_name_problem(name)
@@ -91,7 +91,7 @@ def check_name(context: DecisionContext, name: str) -> None:
 
 
 def check_case(image: ClusterImage) -> None:
-    """Raises UsageError when two topics differ only in case. Call it for a file system that ignores
+    """Raise UsageError when two topics differ only in case. Call it for a file system that ignores
     case: the cluster was copied from one that does not, and the files of these topics are mixed."""
     seen: dict[str, str] = {}
     for name in sorted(image.topics):
@@ -115,9 +115,9 @@ def check_partition_budget(image: ClusterImage, added: int) -> None:
 
 
 def default_replication_factor(context: DecisionContext) -> int:
-    """`default.replication.factor`. When that is -1: 3, or the number of brokers if it is lower.
-    Brokers that have not registered yet also count, because the replication factor of a topic that
-    is created during the start of the cluster is not raised later."""
+    """Return `default.replication.factor`. When that is -1, return 3, or the number of brokers if
+    it is lower. Brokers that have not registered yet also count, because the replication factor of
+    a topic that is created during the start of the cluster is not raised later."""
     factor = context.settings.int("default.replication.factor")
     if factor != -1:
         return factor
@@ -125,7 +125,8 @@ def default_replication_factor(context: DecisionContext) -> int:
 
 
 def new_topic_id(context: DecisionContext) -> TopicId:
-    """A random id that is not in use, not zero, and not printed with a leading dash (KIP-516)."""
+    """Return a random topic id that is not in use, not zero, and not printed with a leading dash
+    (KIP-516)."""
     while True:
         id = context.random.randbytes(16)
         if any(id[:15]) and id not in context.image.topic_names and id[0] >> 2 != 62:

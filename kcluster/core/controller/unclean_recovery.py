@@ -33,7 +33,8 @@ def choose(
     leader_epoch: int,
     min_isr: int,
 ) -> int:
-    """The id of the chosen broker, or NO_LEADER when `logs` is empty.
+    """Return the id of the broker whose log most likely has all committed records, or NO_LEADER
+    when `logs` is empty.
 
     `logs` has the log of each candidate, in the order of the assignment. Brokers in `able` can lead
     now, and are preferred to others with equal logs. `was_in_sync` has the replicas that were in

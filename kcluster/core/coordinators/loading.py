@@ -31,14 +31,15 @@ class LoadedLog(Protocol):
     def log_end_offset(self) -> int: ...
 
     def read(self, offset: int) -> tuple[bytes, int]:
-        """(some whole batches, next offset). The first batch contains `offset`. At the end of the
-        log, the next offset equals `offset`. Raises CorruptLogError when the log is damaged."""
+        """Return (some whole batches, next offset). The first batch contains `offset`. At the end
+        of the log, the next offset equals `offset`. Raises CorruptLogError when the log is
+        damaged."""
         ...
 
 
 class Loading:
     def __init__(self, log: LoadedLog, replay: Callable[[bytes, bytes, int, int], None]) -> None:
-        """`replay` applies one record: see `Shard.replay`."""
+        """Prepare to load `log`. `replay` applies one record: see `Shard.replay`."""
         self._log = log
         self._replay = replay
         self._offset = log.log_start_offset

@@ -13,7 +13,7 @@ from kcluster.core.metadata.records import GroupPlacement
 
 
 def java_hash(text: str) -> int:
-    """The result of Java's `String.hashCode`: a signed number of 32 bits, from UTF-16 units."""
+    """Compute Java's `String.hashCode`: a signed number of 32 bits, from UTF-16 units."""
     value = 0
     units = memoryview(text.encode("utf-16-le", "surrogatepass")).cast("H")
     for unit in units:

@@ -70,7 +70,7 @@ class ShardLog(LoadedLog, Protocol):
     def high_watermark(self) -> int: ...
 
     def check_producer(self, producer: Producer) -> None:
-        """Raises ApiError unless this producer may append to its transaction."""
+        """Raise ApiError unless this producer may append to its transaction."""
         ...
 
     def append(self, turn: Turn, batch: bytearray) -> int:
@@ -111,7 +111,7 @@ class CommitTimeout(Waiter):
         self.end(turn, ErrorCode.COORDINATOR_NOT_AVAILABLE)
 
     def end(self, turn: Turn, error: ErrorCode) -> None:
-        """Call `done`, unless that has been done."""
+        """Call `done` with `error`, unless it has been called already."""
         done, self.done = self.done, None
         if done is not None:
             done(turn, error)
@@ -127,7 +127,7 @@ class Shard(ABC):
         """A group coordinator keeps here the end offset (exclusive) of the last records that have
         deleted a group of any type."""
         self._loading: Loading | None = Loading(log, self.replay)
-        """None when the log is read."""
+        """Reads the log in parts; None when the log has been read."""
         self._started_ms = -1
 
     # --- the coordinator's part -----------------------------------------------------------
@@ -146,7 +146,8 @@ class Shard(ABC):
 
     @abstractmethod
     def loaded(self, turn: Turn, took_ms: int) -> None:
-        """The state is complete and committed. The waiting requests are served after this."""
+        """Finish loading, now that the state is complete and committed. The waiting requests are
+        served after this."""
 
     @abstractmethod
     def discard(self, turn: Turn) -> None:
@@ -194,7 +195,8 @@ class Shard(ABC):
         self._serve_waiting(turn)
 
     def close(self, turn: Turn) -> None:
-        """This broker no longer leads the partition. Waiting requests get NOT_COORDINATOR."""
+        """Close the shard, because this broker no longer leads the partition. Waiting requests get
+        NOT_COORDINATOR."""
         self.phase = Phase.CLOSED
         self.discard(turn)
         self._serve_waiting(turn)
@@ -231,7 +233,7 @@ class Shard(ABC):
             each.serve(turn)
 
     def check_active(self) -> None:
-        """Raises ApiError unless the shard is active."""
+        """Raise ApiError unless the shard is loaded and open."""
         if self.phase is Phase.LOADING:
             raise ApiError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
         if self.phase is Phase.FAILED:

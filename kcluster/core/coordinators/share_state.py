@@ -77,7 +77,7 @@ class ShareStateShard(Shard):
             self.states[named] = records.decode_value(value)
 
     def loaded(self, turn: Turn, took_ms: int) -> None:
-        """The states need no timers."""
+        """Do nothing, because the states need no timers."""
 
     def discard(self, turn: Turn) -> None:
         self.states.clear()
@@ -87,7 +87,8 @@ class ShareStateShard(Shard):
     def carry_out(
         self, turn: Turn, commands: Sequence[Command], done: Callable[[Turn, list[Result]], None]
     ) -> None:
-        """Carry out commands. `done` gets their results in the same order."""
+        """Execute commands on the states of share-partitions. `done` gets their results in the same
+        order, once they are committed."""
         results = []
         for command in commands:
             try:
@@ -186,7 +187,7 @@ def _decision_of(snapshot: ShareSnapshotValue) -> Decision:
 
 
 def check_write(stored: ShareSnapshotValue, snapshot: ShareSnapshotValue) -> None:
-    """Raises ApiError when a snapshot is outdated."""
+    """Raise ApiError if `snapshot` is outdated compared with the `stored` one."""
     if _decision_of(snapshot) != _decision_of(stored):
         raise ApiError(ErrorCode.FENCED_STATE_EPOCH)
     if snapshot.leader_epoch < stored.leader_epoch:

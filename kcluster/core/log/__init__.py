@@ -10,7 +10,7 @@ files:
                                         `producer_replay` computes it from both
     unfinished_transactions             which transactions are open
     transaction_index                   which transactions were aborted
-    validation, pushed, scan            checks of batches: produced, replicated, on disk
+    validation, follower_validation, scan   checks of batches: produced, replicated, on disk
     syncs                               what is durable, and the syncs that are under way
     reading, timestamps                 read batches by offset; find records by timestamp
     truncation, retention               remove the last batches; delete the first segments

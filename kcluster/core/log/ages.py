@@ -31,36 +31,36 @@ def has_own_times(log: LogState) -> bool:
 
 
 def present(log: LogState, turn: Turn) -> int:
-    """The timestamp for a record that a broker writes to this log now."""
+    """Return the timestamp for a record that a broker writes to this log now."""
     return turn.wall_ms if has_own_times(log) else turn.real_ms
 
 
 def time_of(log: LogState, turn: Turn, timestamp: int) -> int:
-    """When a record with this timestamp was written."""
+    """Return the cluster's time at which a record with this timestamp was written."""
     return timestamp if has_own_times(log) else turn.clock.at(timestamp)
 
 
 def timestamp_at(log: LogState, turn: Turn, time_ms: int) -> int:
-    """The smallest timestamp of records that were written at `time_ms` or later."""
+    """Return the smallest timestamp of records that were written at `time_ms` or later."""
     return time_ms if has_own_times(log) else turn.clock.real_ms(time_ms)
 
 
 def latest(log: LogState, turn: Turn, segment: Segment) -> int:
-    """When the latest record of a segment was written."""
+    """Return the cluster's time at which the latest record of a segment was written."""
     timestamp, last_offset = segment.indexes.largest_timestamp()
     return _time_of_batch(log, turn, segment, last_offset, timestamp)
 
 
 def first(log: LogState, turn: Turn, segment: Segment) -> int:
-    """When the first batch of a segment was written."""
+    """Return the cluster's time at which the first batch of a segment was written."""
     segment.indexes.largest_timestamp()  # it loads the indexes
     timestamp = segment.indexes.first_timestamp
     return _time_of_batch(log, turn, segment, segment.base_offset, timestamp)
 
 
 def _time_of_batch(log: LogState, turn: Turn, segment: Segment, offset: int, timestamp: int) -> int:
-    """When the batch with this offset and largest timestamp was written. The batch itself says who
-    has set its timestamp, because `message.timestamp.type` may have changed since."""
+    """Return when the batch with this offset and largest timestamp was written. The batch itself
+    says who has set its timestamp, because `message.timestamp.type` may have changed since."""
     if timestamp < 0:
         return turn.clock.at(segment.created_ms)
     if not turn.clock.ahead_ms or log.tp.topic in INTERNAL:

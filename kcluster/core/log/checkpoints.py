@@ -38,7 +38,7 @@ LOG_STARTS = "log-start-offset-checkpoint"
 FIRST_DIRTY = "cleaner-offset-checkpoint"
 
 CRC_NAME = "#crc32c"
-"""Stands in place of a topic. No topic can have this name."""
+"""The name in the checksum line, in place of a topic. No topic can have this name."""
 
 
 def format_offsets(offsets: Mapping[TopicPartition, int]) -> bytes:
@@ -52,7 +52,8 @@ def _crc(lines: list[str]) -> int:
 
 
 def parse_offsets(data: bytes) -> dict[TopicPartition, int]:
-    """Empty when `data` is empty, as for a missing file. Raises CorruptLogError."""
+    """Parse a checkpoint file. Empty `data`, as of a missing file, gives no offsets. Raises
+    CorruptLogError."""
     if not data:
         return {}
     offsets: dict[TopicPartition, int] = {}

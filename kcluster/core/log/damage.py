@@ -43,7 +43,7 @@ def unmark(turn: Turn, directory: str) -> None:
 
 
 def cause_of(files: Files, directory: str) -> str | None:
-    """The reason in `partition.damage`; None when the log is not marked."""
+    """Return the reason in `partition.damage`, or None if the log is not marked as damaged."""
     path = f"{directory}/{FILE_NAME}"
     if files.size(path) < 0:
         return None
@@ -67,8 +67,8 @@ def has_batch_after(files: Files, path: str, position: int, end: int, base_offse
 
 
 def find_batch_after(files: Files, path: str, position: int, end: int, base_offset: int) -> int:
-    """Position of the first valid batch between `position`, where there is none, and `end`; -1 if
-    there is none. Its offset must not be lower than `base_offset`."""
+    """Return the position of the first valid batch between `position`, where there is none, and
+    `end`, or -1 if there is none. Its offset must not be lower than `base_offset`."""
     at = position + 1
     while at + HEADER_BYTES <= end:
         chunk = files.read(path, at, min(CHUNK_BYTES, end - at))

@@ -32,7 +32,8 @@ assert array("q").itemsize == 8
 
 
 class OffsetIndex:
-    """Entries (relative last offset, position); both are strictly ascending."""
+    """Maps offsets to positions in a segment. Its entries are (relative last offset, position),
+    both strictly ascending."""
 
     __slots__ = ("offsets", "positions")
 
@@ -50,15 +51,17 @@ class OffsetIndex:
         self.positions.append(position)
 
     def floor(self, relative_offset: int) -> int:
-        """Number of the last entry at or below `relative_offset`; -1 for none."""
+        """Return the number of the last entry at or below `relative_offset`, or -1 if there is
+        none."""
         return bisect_right(self.offsets, relative_offset) - 1
 
     def floor_position(self, position: int) -> int:
-        """Number of the last entry whose batch begins at or before `position`; -1 for none."""
+        """Return the number of the last entry whose batch begins at or before `position`, or -1 if
+        there is none."""
         return bisect_right(self.positions, position) - 1
 
     def from_position(self, position: int) -> list[tuple[int, int]]:
-        """Entries of the batches that begin at or after `position`."""
+        """Return the entries of the batches that begin at or after `position`."""
         first = bisect_left(self.positions, position)
         return list(zip(self.offsets[first:], self.positions[first:], strict=True))
 
@@ -78,7 +81,8 @@ class OffsetIndex:
 
     @classmethod
     def decode(cls, data: bytes) -> OffsetIndex | None:
-        """None when `data` cannot be the result of `encode`. The index must then be rebuilt."""
+        """Parse an offset index file. Returns None if `data` cannot be the result of `encode`; the
+        index must then be rebuilt."""
         if len(data) % OFFSET_ENTRY_BYTES:
             return None
         columns = array("I", data)
@@ -93,7 +97,8 @@ class OffsetIndex:
 
 
 class TimeIndex:
-    """Entries (largest timestamp so far, relative last offset of its batch), both ascending."""
+    """Maps timestamps to offsets in a segment. Its entries are (largest timestamp so far, relative
+    last offset of its batch), both ascending."""
 
     __slots__ = ("offsets", "timestamps")
 
@@ -114,8 +119,8 @@ class TimeIndex:
             self.offsets.append(relative_offset)
 
     def floor(self, timestamp: int) -> int:
-        """Number of the last entry below `timestamp`; -1 for none. All records up to its offset are
-        older."""
+        """Return the number of the last entry below `timestamp`, or -1 if there is none. All
+        records up to its offset are older."""
         return bisect_left(self.timestamps, timestamp) - 1
 
     def truncate(self, relative_offset: int) -> None:
@@ -125,7 +130,8 @@ class TimeIndex:
         del self.offsets[keep:]
 
     def encode(self, timestamp: int = NO_TIMESTAMP, relative_offset: int = 0) -> bytes:
-        """Adds an entry for the segment's largest timestamp, as Kafka does for sealed segments."""
+        """Return the content of the time index file. An entry for the segment's largest `timestamp`
+        is added, as Kafka does for sealed segments."""
         timestamps, offsets = self.timestamps, self.offsets
         if timestamp >= 0 and (not timestamps or timestamp > timestamps[-1]):
             timestamps = timestamps + array("q", (timestamp,))
@@ -144,7 +150,7 @@ class TimeIndex:
 
     @classmethod
     def decode(cls, data: bytes) -> TimeIndex | None:
-        """None when `data` cannot be the result of `encode`."""
+        """Parse a time index file. Returns None if `data` cannot be the result of `encode`."""
         if len(data) % TIME_ENTRY_BYTES:
             return None
         columns = array("I", data)

@@ -34,7 +34,8 @@ UNDEFINED = (-1, -1)
 
 
 class LeaderEpochs:
-    """Invariant: epochs and start offsets are strictly ascending."""
+    """The start offset of each leader epoch in one log. Epochs and start offsets are strictly
+    ascending."""
 
     __slots__ = ("epochs", "is_dirty", "starts")
 
@@ -74,12 +75,14 @@ class LeaderEpochs:
         return True
 
     def epoch_of(self, offset: int) -> int:
-        """The epoch of the record at `offset`; -1 before the first entry."""
+        """Return the leader epoch of the record at `offset`, or -1 if that is before the first
+        entry."""
         number = bisect_right(self.starts, offset) - 1
         return self.epochs[number] if number >= 0 else -1
 
     def end_offset_for(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
-        """(largest epoch <= `epoch`, its exclusive end), or (-1, -1) if all epochs are larger.
+        """Return (largest epoch <= `epoch`, its exclusive end), or (-1, -1) if all epochs are
+        larger.
 
         The latest epoch ends at the log end. It is also the result for a larger, unknown `epoch`:
         after (-1, -1), a follower would remove its whole log (KIP-279).
@@ -92,7 +95,7 @@ class LeaderEpochs:
         return self.epochs[number], end
 
     def end_offset_for_client(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
-        """Like `end_offset_for`, but as Kafka responds to clients
+        """Return an epoch and its end offset, as Kafka responds to clients
         (LeaderEpochFileCache.endOffsetFor).
 
         An epoch before the first entry ended where that entry begins. So a consumer whose last
@@ -119,7 +122,8 @@ class LeaderEpochs:
         return changed
 
     def truncate_from_start(self, start_offset: int) -> bool:
-        """The log now starts at `start_offset`, so the epoch of this offset does, too."""
+        """Remove the epochs that end before the new log start, and let the first one begin there.
+        Returns whether that has changed anything."""
         number = bisect_right(self.starts, start_offset) - 1
         if number < 0 or self.starts[number] == start_offset:
             if number <= 0:
@@ -147,7 +151,8 @@ class LeaderEpochs:
 
     @classmethod
     def decode(cls, data: bytes) -> LeaderEpochs:
-        """Raises CorruptLogError when `data` is not what `encode` has written."""
+        """Parse a `leader-epoch-checkpoint` file. Raises CorruptLogError if `data` is not what
+        `encode` has written."""
         cache = cls()
         try:
             *lines, rest = data.decode("ascii").split("\n")

@@ -1,4 +1,4 @@
-"""What the parts of a log know of it: its segments, offsets, epochs and producers.
+"""The state that all operations on a log share: its segments, offsets, epochs and producers.
 
     log_start_offset <= high_watermark <= written_end <= log_end_offset
                           flushed_end <= written_end
@@ -53,7 +53,8 @@ class Watcher(Protocol):
 
 
 class LogState:
-    """`directory` is relative to the root of `files`."""
+    """The segments, offsets, leader epochs and producers of one partition's log. `directory` is
+    relative to the root of `files`."""
 
     def __init__(
         self,
@@ -67,11 +68,12 @@ class LogState:
         sync_tokens: Iterator[int] | None = None,
         is_like_kafka: bool = False,
     ) -> None:
-        """`lower_recovery_point(turn, log, offset)` is called before the log is truncated below its
-        checkpoints. They must have `offset` first, or a crash in between would look like damage.
-        `note_log_start(log)` is called when the log start or the first segment may have changed.
-        `sync_tokens` must be shared by all logs that may ever have the same path.
-        `is_like_kafka`: each record of a produced batch is validated (`validation.py`)."""
+        """Create the state of an empty log. ¶ `lower_recovery_point(turn, log, offset)` is called
+        before the log is truncated below its checkpoints. They must have `offset` first, or a crash
+        in between would look like damage. `note_log_start(log)` is called when the log start or the
+        first segment may have changed. `sync_tokens` must be shared by all logs that may ever have
+        the same path. With `is_like_kafka`, each record of a produced batch is validated
+        (`validation.py`)."""
         self.tp = tp
         self.directory = directory
         self.files = files
@@ -127,22 +129,23 @@ class LogState:
             self.wake_watchers()
 
     def wake_watchers(self) -> None:
-        """Call this when a fetch may get another response: the high watermark, the log start offset
-        or the replica's role has changed (REP-14). The last stable offset changes only with these.
-        A watcher is woken once, so that a session that nobody uses does not slow down writes."""
+        """Wake the fetch sessions that watch this log. ¶ Call this when a fetch may get another
+        response: the high watermark, the log start offset or the replica's role has changed
+        (REP-14). The last stable offset changes only with these. A watcher is woken once, so that a
+        session that nobody uses does not slow down writes."""
         watchers, self.watchers = self.watchers, {}
         for watcher in watchers:
             watcher.wake()
 
     def fail(self, failure: str, *, is_damage: bool = False) -> None:
-        """Accept no more appends."""
+        """Mark the log as failed, so that it accepts no more appends."""
         self.is_damaged |= is_damage
         if not self.failure:
             self.failure = f"{self.tp}: {failure}"
         self.syncs.forget_targets()
 
     def forget_staged(self, segment: Segment, *, is_emptied: bool = False) -> None:
-        """The log was truncated in `segment`: let unfinished appends of this turn end there."""
+        """Let the unfinished appends of this turn end where the log was truncated, in `segment`."""
         for staged in self._staged:
             if staged.end_offset > self.log_end_offset or is_emptied:
                 staged.end_offset = self.log_end_offset
@@ -197,9 +200,10 @@ class LogState:
                 self.chain.items[self.chain.locate(aborted.last_offset)].aborted.add(aborted)
 
     def save_epochs(self, turn: Turn, *, durable: bool = False) -> None:
-        """Usually not `durable`, or a failover of a thousand partitions would wait for as many
-        syncs. `flush` makes the file durable before the records. If it is lost before that,
-        recovery rebuilds it from the records, which it reads anyway."""
+        """Write the leader epoch checkpoint. ¶ The write is usually not `durable`, or a failover of
+        a thousand partitions would wait for as many syncs. `flush` makes the file durable before
+        the records. If it is lost before that, recovery rebuilds it from the records, which it
+        reads anyway."""
         path = f"{self.directory}/{EPOCHS_FILE}"
         turn.disk.append(Replace(path, self.epochs.encode(), durable))
         if durable:
@@ -210,7 +214,8 @@ class LogState:
             self.save_epochs(turn, durable=True)
 
     def cancel_compaction(self, turn: Turn) -> None:
-        """Called before segments are removed or truncated, because a compaction may need them."""
+        """Cancel a running compaction. Call this before segments are removed or truncated, because
+        the compaction may need them."""
         self.losses += 1
         if self.swap is not None:
             self.swap.cancel(turn)

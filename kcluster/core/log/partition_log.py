@@ -37,9 +37,10 @@ __all__ = ["Appended", "PartitionLog", "ReadResult", "Restart"]
 class Appended(msgspec.Struct, frozen=True, gc=False):
     base_offset: int
     last_offset: int
-    """Inclusive."""
+    """The offset of the batch's last record (inclusive)."""
     log_append_time: int
-    """-1 unless `message.timestamp.type` is LogAppendTime."""
+    """The timestamp that the broker has set; -1 unless `message.timestamp.type` is
+    LogAppendTime."""
     log_start_offset: int
     is_duplicate: bool = False
     """Whether nothing was appended, because the batch is a repeated one. The offsets are those of
@@ -95,7 +96,7 @@ class PartitionLog(LogState):
         return min(self.written_end, self.syncs.flushed_end + self.config.flush_messages - 1)
 
     def segments(self) -> list[tuple[int, int]]:
-        """(base offset, bytes) of each segment, oldest first."""
+        """Return (base offset, bytes) for each segment, oldest first."""
         return [(segment.base_offset, segment.size) for segment in self.chain]
 
     # --- appending ------------------------------------------------------------------------
@@ -246,12 +247,14 @@ class PartitionLog(LogState):
     # --- leader epochs --------------------------------------------------------------------
 
     def assign_epoch(self, turn: Turn, leader_epoch: int, start_offset: int) -> None:
-        """A new leader's epoch starts at `start_offset`, even if it never writes (INV-8)."""
+        """Record that a new leader's epoch starts at `start_offset`, even if it never writes
+        (INV-8)."""
         if self.epochs.assign(leader_epoch, start_offset):
             self.save_epochs(turn)
 
     def end_offset_for_epoch(self, leader_epoch: int) -> tuple[int, int]:
-        """(largest epoch <= `leader_epoch`, its exclusive end), or (-1, -1) if there is none."""
+        """Return (largest epoch <= `leader_epoch`, its exclusive end), or (-1, -1) if there is
+        none."""
         return self.epochs.end_offset_for(leader_epoch, self.log_end_offset)
 
     # --- producers and transactions -------------------------------------------------------
@@ -262,15 +265,16 @@ class PartitionLog(LogState):
 
     @property
     def last_stable_offset(self) -> int:
-        """Consumers with the isolation level read_committed read up to here, exclusive (TXN-3)."""
+        """The exclusive end of what consumers with the isolation level read_committed may read
+        (TXN-3)."""
         transactions = self.producers.transactions
         if not (transactions.open or transactions.ended):
             return self.high_watermark
         return max(transactions.first_unstable(self.high_watermark), self.log_start_offset)
 
     def aborted_transactions(self, offset: int, upto: int) -> list[AbortedTransaction]:
-        """The aborted transactions that overlap the batches from `offset` to `upto` (exclusive),
-        which is at most the last stable offset (TXN-4)."""
+        """Return the aborted transactions that overlap the batches from `offset` to `upto`
+        (exclusive), which is at most the last stable offset (TXN-4)."""
         return self.chain.aborted_transactions(offset, upto)
 
     # --- reading --------------------------------------------------------------------------
@@ -279,22 +283,25 @@ class PartitionLog(LogState):
         self, offset: int, max_bytes: int, upto: int, at_least_one: bool = True,
         skips_empty: bool = False,
     ) -> ReadResult:  # fmt: skip
-        """The batches from the one with `offset` to `upto` (exclusive), at most `max_bytes`
-        or one batch. `skips_empty` leaves out empty batches at the start if records follow. Raises
-        ApiError OFFSET_OUT_OF_RANGE, or CorruptLogError, which takes the log offline."""
+        """Return the file ranges of the batches from the one with `offset` to `upto` (exclusive),
+        at most `max_bytes` or one batch. `skips_empty` leaves out empty batches at the start if
+        records follow. Raises ApiError OFFSET_OUT_OF_RANGE, or CorruptLogError, which takes the log
+        offline."""
         return reading.read(self, offset, max_bytes, upto, at_least_one, skips_empty)
 
     def headers(self, offset: int, upto: int) -> Iterator[Header]:
-        """The headers of the batches with offsets from `offset` to `upto` (exclusive). Raises
+        """Yield the headers of the batches with offsets from `offset` to `upto` (exclusive). Raises
         CorruptLogError, which takes the log offline."""
         return reading.headers(self, offset, upto)
 
     def read_bytes(self, offset: int, max_bytes: int, upto: int) -> tuple[bytes, int]:
-        """Like `read`, but returns (the bytes, the next offset), with at least one batch."""
+        """Read at least one batch from `offset` on, within the limits of `read`. Returns (the
+        bytes, the next offset)."""
         return reading.read_bytes(self, offset, max_bytes, upto)
 
     def read_records(self, offset: int, upto: int) -> Iterator[Record]:
-        """The records from `offset` to `upto` (exclusive). One batch is in memory at a time."""
+        """Yield the records from `offset` to `upto` (exclusive). One batch is in memory at a
+        time."""
         return reading.read_records(self, offset, upto)
 
     def verify_segment(self, base_offset: int) -> None:
@@ -302,11 +309,13 @@ class PartitionLog(LogState):
         reading.verify_segment(self, base_offset)
 
     def offset_for_timestamp(self, timestamp: int) -> tuple[int, int, int] | None:
-        """(offset, timestamp, leader epoch) of the first record at or after `timestamp`."""
+        """Return (offset, timestamp, leader epoch) of the first record at or after `timestamp`, or
+        None."""
         return timestamps.offset_for_timestamp(self, timestamp)
 
     def max_timestamp(self) -> tuple[int, int]:
-        """(offset, timestamp) of the first record with the largest timestamp, or (-1, -1)."""
+        """Return (offset, timestamp) of the first record with the largest timestamp, or (-1,
+        -1)."""
         return timestamps.max_timestamp(self)
 
     # --- segments -------------------------------------------------------------------------

@@ -24,7 +24,8 @@ def format_metadata(topic_id: bytes) -> bytes:
 
 
 def parse_metadata(data: bytes) -> TopicId:
-    """Raises CorruptLogError."""
+    """Return the topic id in a `partition.metadata` file. Raises CorruptLogError if the file is
+    malformed."""
     try:
         lines = [line for line in data.decode("ascii").splitlines() if line.strip()]
         fields = dict(line.split(": ", 1) for line in lines)

@@ -37,8 +37,8 @@ def rebuild_producers(log: LogState, upto: int = LONG_MAX) -> None:
 
 
 def producers_at(log: LogState, offset: int) -> Producers:
-    """The state that the producers had when the log ended at `offset`, which is not above the
-    written end. Raises CorruptLogError."""
+    """Return the state that the producers had when the log ended at `offset`, which is not above
+    the written end. Raises CorruptLogError."""
     producers = _newest_snapshot(log, offset)
     for header, batch in _written_batches(log, producers.end_offset, offset):
         if not header[Field.ATTRIBUTES] & CONTROL:
@@ -49,8 +49,9 @@ def producers_at(log: LogState, offset: int) -> Producers:
 
 
 def _newest_snapshot(log: LogState, upto: int) -> Producers:
-    """The state in the newest readable snapshot up to offset `upto`; its `end_offset` is that of
-    the snapshot. Without one, the state is empty and ends where the first segment begins."""
+    """Return the producers' state in the newest readable snapshot up to offset `upto`; its
+    `end_offset` is that of the snapshot. Without one, the state is empty and ends where the first
+    segment begins."""
     producers, offset = Producers(), log.chain.bases[0]
     for candidate in reversed(log.snapshots.offsets):
         if not log.chain.bases[0] <= candidate <= upto:
@@ -67,8 +68,8 @@ def _newest_snapshot(log: LogState, upto: int) -> Producers:
 def _written_batches(
     log: LogState, offset: int, end_offset: int
 ) -> Iterator[tuple[Header, Buffer]]:
-    """(header, bytes) of the batches in [`offset`, `end_offset`) that have a producer id. The bytes
-    are read only for control batches, and are empty for others."""
+    """Yield (header, bytes) of the batches in [`offset`, `end_offset`) that have a producer id. The
+    bytes are read only for control batches, and are empty for others."""
     if offset >= end_offset:
         return
     for segment in log.chain.items[log.chain.locate(offset) :]:
@@ -84,7 +85,7 @@ def _written_batches(
 
 
 def _staged_batches(log: LogState) -> list[tuple[Header, memoryview]]:
-    """The batches of this turn that are not written yet and are still in the log."""
+    """Return the batches of this turn that are not written yet and are still in the log."""
     batches: list[tuple[Header, memoryview]] = []
     for buffer in log.staged_buffers():
         position = 0

@@ -23,7 +23,7 @@ class ProducerSnapshots:
         self._files = files
         self._directory = directory
         self.offsets: list[int] = []
-        """Ascending."""
+        """The offsets at which there are snapshots, ascending."""
 
     @property
     def newest(self) -> int:
@@ -41,7 +41,8 @@ class ProducerSnapshots:
             insort(self.offsets, offset)
 
     def read(self, offset: int) -> Producers | None:
-        """None when the file is missing, damaged, or has batches from `offset` on."""
+        """Read the snapshot at `offset`. Returns None if the file is missing, damaged, or has
+        batches from `offset` on."""
         path = self.path(offset)
         try:
             found = Producers.decode(self._files.read(path, 0, max(self._files.size(path), 0)))
@@ -50,7 +51,8 @@ class ProducerSnapshots:
         return found if found.end_offset <= offset else None
 
     def find(self, turn: Turn, offset: int) -> Producers | None:
-        """Like `read`, but also finds a snapshot that this turn will write."""
+        """Return the snapshot at `offset`, also if this turn has yet to write it. Otherwise this is
+        like `read`."""
         if offset not in self.offsets:
             return None
         path = self.path(offset)

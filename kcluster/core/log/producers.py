@@ -27,7 +27,7 @@ Sequence numbers run from 0 to 2**31 - 1 and start again at 0.
 
 When the cluster was restored from a snapshot, records are missing that producers remember. Each of
 them may then go on with a later sequence once after each start of the broker, because it may have
-been idle since the restore. librdkafka would otherwise end with a fatal error
+been idle since the restore. librdkafka would otherwise stop with a fatal error
 (`rd_kafka_handle_idempotent_Produce_error` in `rdkafka_request.c`). Transactional producers may not
 do so: a restore fences them (TXN-5).
 
@@ -79,7 +79,7 @@ class Producer:
         self.coordinator_epoch = -1
         """The epoch of the transaction coordinator that wrote its last marker; -1 without one."""
         self.last_timestamp = -1
-        """Of its last batch or marker, in ms since 1970."""
+        """The timestamp of the producer's last batch or marker, in ms since 1970."""
         self.may_skip = False
         """Whether its next batch may have any later sequence."""
         self.batches: list[Batch] = []
@@ -88,7 +88,8 @@ class Producer:
 
     @property
     def last_batch(self) -> Batch:
-        """All values are -1 if there is none."""
+        """The sequences, offsets and timestamp of the producer's last batch. All are -1 if there is
+        none."""
         return self.batches[-1] if self.batches else _NO_BATCH
 
     @property
@@ -108,7 +109,7 @@ class Producers:
 
     def __init__(self, limit: int = LIMITS.producers_per_partition) -> None:
         self._producers: dict[int, Producer] = {}
-        """By producer id, in the order of their last appends."""
+        """The state of each producer by its id, in the order of their last appends."""
         self._limit = limit
         self.transactions = UnfinishedTransactions()
         self.end_offset = 0
@@ -135,22 +136,23 @@ class Producers:
         return list(self._producers)
 
     def items(self) -> Iterator[tuple[int, Producer]]:
-        """The producers by id, in the order of their last appends, to be read only."""
+        """Iterate over (id, state) of the producers, in the order of their last appends. Do not
+        change the states."""
         return iter(self._producers.items())
 
     def last_timestamp(self, producer_id: int) -> int:
-        """Timestamp of the last batch or marker of a known producer, in ms since 1970."""
+        """Return the timestamp of a known producer's last batch or marker, in ms since 1970."""
         return self._producers[producer_id].last_timestamp
 
     def view(self) -> dict[int, tuple[int, list[Batch]]]:
-        """{producer id: (epoch, last batches)}"""
+        """Return a copy of the state as {producer id: (epoch, last batches)}."""
         return {id: (known.epoch, list(known.batches)) for id, known in self._producers.items()}
 
     def check(
         self, producer_id: int, producer_epoch: int, base_sequence: int, last_sequence: int
     ) -> Batch | None:
-        """Returns the original if the batch is a repeated one, and None if it is the next one of
-        its producer. Otherwise raises ApiError."""
+        """Check a batch's producer epoch and sequence. Returns the original if the batch is a
+        repeated one, and None if it is the next one of its producer. Otherwise raises ApiError."""
         known = self._producers.get(producer_id)
         if known is None:
             self._check_room()
@@ -180,8 +182,8 @@ class Producers:
         return None
 
     def check_own(self, producer_id: int, producer_epoch: int) -> None:
-        """Like `check`, for a batch that this broker writes for a producer. Such batches are not
-        repeated, so their sequences do not matter."""
+        """Check the producer epoch of a batch that this broker writes for a producer. Such batches
+        are not repeated, so their sequences do not matter. Raises ApiError."""
         known = self._producers.get(producer_id)
         if known is None:
             self._check_room()
@@ -189,7 +191,7 @@ class Producers:
             raise _older(producer_id, producer_epoch, known.epoch)
 
     def _check_room(self) -> None:
-        """Raises ApiError when a new producer has to wait until a transaction ends."""
+        """Raise ApiError when a new producer has to wait until a transaction ends."""
         if len(self.transactions.open) >= self._limit:
             # No other producer may be forgotten to make room. Clients try again after this error,
             # which Kafka also uses when it cannot verify a transaction (KIP-890).
@@ -199,8 +201,8 @@ class Producers:
             )
 
     def update(self, header: Header, base_offset: int, timestamp: int) -> None:
-        """Note a batch that is in the log at `base_offset`. `timestamp` is its largest. Only a
-        leader has checked it with `check` before."""
+        """Update the state with a batch that is in the log at `base_offset`. `timestamp` is its
+        largest. Only a leader has checked it with `check_sequence` before."""
         delta = header[Field.LAST_OFFSET_DELTA]
         # The mask makes the state equal to one from a snapshot, also for a negative sequence. A
         # leader does not accept those.
@@ -220,7 +222,8 @@ class Producers:
             self.transactions.open.setdefault(producer_id, base_offset)
 
     def _appended(self, producer_id: int, producer_epoch: int) -> Producer:
-        """The producer that has appended something in `producer_epoch`, known or new."""
+        """Return the state of a producer that has appended in `producer_epoch`, known or new, and
+        make it the most recent one."""
         producers = self._producers
         # Removed and inserted again, to keep the dict in the order of the last appends.
         known = producers.pop(producer_id, None)
@@ -235,8 +238,8 @@ class Producers:
         return known
 
     def _forget_oldest(self) -> None:
-        """Make room. A producer with an open transaction stays; a leader refuses new ones instead
-        (`check`)."""
+        """Forget the producer that has been idle longest. One with an open transaction stays; a
+        leader refuses new producers instead (`check_sequence`)."""
         open = self.transactions.open
         oldest = next((id for id in self._producers if id not in open), None)
         if oldest is not None:
@@ -276,7 +279,7 @@ class Producers:
     def check_marker(
         self, producer_id: int, producer_epoch: int, coordinator_epoch: int, version: int
     ) -> None:
-        """Raises ApiError if a marker comes from an older coordinator (TXN-9), or is an old one.
+        """Raise ApiError if a marker comes from an older coordinator (TXN-9), or is an old one.
         `version` is that of the protocol: from 2 on, each transaction has an epoch of its own, and
         its marker has the next one (KIP-890)."""
         known = self._producers.get(producer_id)
@@ -300,8 +303,8 @@ class Producers:
     def end_transaction(
         self, header: Header, marker: Marker, high_watermark: int
     ) -> AbortedTransaction | None:
-        """Note a marker that is in the log. Returns the transaction if it had records and was
-        aborted."""
+        """Update the state with a transaction marker that is in the log. Returns the transaction if
+        it had records and was aborted."""
         producer_id, offset = header[Field.PRODUCER_ID], header[Field.BASE_OFFSET]
         epoch = header[Field.PRODUCER_EPOCH]
         known = self._appended(producer_id, epoch)
@@ -318,8 +321,8 @@ class Producers:
     # --- snapshots ------------------------------------------------------------------------
 
     def below(self, offset: int) -> Producers:
-        """The state of the batches that end before `offset`. A log that begins there and appends
-        the batches after it comes to the same state as this one."""
+        """Return the state of the batches that end before `offset`. A log that begins there and
+        appends the batches after it comes to the same state as this one."""
         kept: list[tuple[int, Producer]] = []
         open = {id: first for id, first in self.transactions.open.items() if first < offset}
         for producer_id, known in self._producers.items():
@@ -363,7 +366,7 @@ class Producers:
 
     @classmethod
     def decode(cls, data: bytes, limit: int = LIMITS.producers_per_partition) -> Producers:
-        """Raises CorruptLogError."""
+        """Parse a producer snapshot file. Raises CorruptLogError if it is damaged."""
         if len(data) < _HEAD.size:
             raise CorruptLogError(f"a producer snapshot of {len(data)} bytes")
         version, crc, count = _HEAD.unpack_from(data)

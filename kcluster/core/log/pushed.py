@@ -12,9 +12,9 @@ from kcluster.wire.records.batches import CRC_START, HEADER, HEADER_BYTES, LENGT
 
 
 def check_pushed(tp: TopicPartition, buffer: Buffer, expected: int, epoch: int) -> list[Header]:
-    """Returns the headers of the batches in `buffer`. Raises CorruptLogError unless all of them are
-    complete and undamaged, and continue a log that ends at the offset `expected` and whose last
-    batch has the leader epoch `epoch`."""
+    """Validate the batches that a leader has pushed, and return their headers. Raises
+    CorruptLogError unless all of them are complete and undamaged, and continue a log that ends at
+    the offset `expected` and whose last batch has the leader epoch `epoch`."""
     unpack_from, crc_of = HEADER.unpack_from, crc32.iscsi
     view = memoryview(buffer)
     headers: list[Header] = []

@@ -64,7 +64,8 @@ def locate(
     at_least_one: bool,
     skips_empty: bool = False,
 ) -> ReadResult:
-    """Like `read`, but without a check of `offset`, and the log stays online after an error."""
+    """Find the file ranges of the batches from `offset` to `upto`. Unlike `read`, this does not
+    check `offset`, and the log stays online after an error."""
     chain = log.chain
     spans: list[Span] = []
     total = 0
@@ -112,8 +113,8 @@ def locate(
 
 
 def _behind_empty(segment: Segment, start: int, end: int) -> tuple[int, int]:
-    """(position, base offset) of the first batch with records in [`start`, `end`); (`end`, -1) when
-    there is none."""
+    """Return (position, base offset) of the first batch with records in [`start`, `end`), or
+    (`end`, -1) when there is none."""
     for position, header in segment.headers(start, end):
         if header[Field.RECORD_COUNT]:
             return position, header[Field.BASE_OFFSET]
@@ -121,7 +122,7 @@ def _behind_empty(segment: Segment, start: int, end: int) -> tuple[int, int]:
 
 
 def _end_of(segment: Segment, upto: int) -> tuple[int, int]:
-    """(position, offset) of the last batch boundary at or before the offset `upto`."""
+    """Return (position, offset) of the last batch boundary at or before the offset `upto`."""
     if upto >= segment.end_offset:
         return segment.written_size, segment.end_offset
     position, offset = segment.find(upto)

@@ -114,7 +114,7 @@ def delete_files(log: LogState, turn: Turn) -> None:
 
 
 def _causes(log: LogState, turn: Turn) -> list[str]:
-    """Why each of the oldest segments must be deleted: one reason for each, oldest first."""
+    """Return why each of the oldest segments must be deleted: one reason for each, oldest first."""
     causes: list[str] = []
     excess = log.size_bytes - log.config.retention_bytes
     for segment in log.chain:
@@ -167,9 +167,9 @@ def _keep_producers(log: LogState, turn: Turn, offset: int) -> None:
 
 
 def _producers_below(log: LogState, turn: Turn, offset: int) -> Producers:
-    """The state of the batches below `offset`. It must not depend on uncommitted batches, which a
-    truncation may remove again. `log.producers` does depend on them: they end transactions, raise
-    epochs and replace earlier batches."""
+    """Return the producers' state of the batches below `offset`. It must not depend on uncommitted
+    batches, which a truncation may remove again. `log.producers` does depend on them: they end
+    transactions, raise epochs and replace earlier batches."""
     # Compaction deletes the snapshots of the segments that it has cleaned, but leaves a later one.
     for candidate in log.snapshots.offsets:
         if offset <= candidate <= max(offset, log.high_watermark):

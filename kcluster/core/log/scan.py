@@ -27,7 +27,7 @@ def checked_batches(
     base_offset: int,
     epochs: LeaderEpochs | None = None,
 ) -> Iterator[tuple[int, Header]]:
-    """(position, header) of the batches in `span`, which is (start, end) in bytes.
+    """Yield (position, header) of the batches in `span`, which is (start, end) in bytes.
 
     Each batch must be complete, have a correct CRC, and continue the one before it. The first must
     have `base_offset`. If `epochs` is given, the leader epochs must agree with it. Raises

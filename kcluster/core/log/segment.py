@@ -142,7 +142,8 @@ class Segment:
         return waited_ms > config.segment_ms - self.jitter_ms(config)
 
     def jitter_ms(self, config: LogConfig) -> int:
-        """Derived from the path. So it differs between partitions, but needs no random numbers."""
+        """Return the time by which this segment rolls before `segment.ms`. It is derived from the
+        path, so it differs between partitions, but needs no random numbers."""
         bound = min(config.segment_jitter_ms, config.segment_ms)
         return zlib.crc32(self.path.encode()) % bound if bound else 0
 
@@ -178,7 +179,7 @@ class Segment:
         self.indexes.forget()
 
     def paths(self) -> list[str]:
-        """The files of this segment that exist; the log is the first."""
+        """Return the paths of this segment's existing files. The log is the first."""
         indexes = self.indexes
         paths = [self.path]
         if indexes.has_files:
@@ -190,9 +191,9 @@ class Segment:
     # --- reading --------------------------------------------------------------------------
 
     def headers(self, position: int, end: int) -> Iterator[tuple[int, Header]]:
-        """(position, header) of each batch in the file from `position` to `end`. `position` must be
-        the start of a batch. Raises CorruptLogError when a batch is cut short or has a wrong
-        offset."""
+        """Yield (position, header) of each batch in the file from `position` to `end`. `position`
+        must be the start of a batch. Raises CorruptLogError when a batch is cut short or has a
+        wrong offset."""
         read = self.files.read
         unpack_from = HEADER.unpack_from
         chunk, chunk_start, want = b"", position, WALK_BYTES
@@ -220,8 +221,8 @@ class Segment:
             position += size
 
     def find(self, offset: int) -> tuple[int, int]:
-        """(position, base offset) of the batch that contains `offset`, or of the next one; the end
-        of the file if there is none. Raises CorruptLogError."""
+        """Return (position, base offset) of the batch that contains `offset`, or of the next one;
+        the end of the file if there is none. Raises CorruptLogError."""
         position = self.known.get(offset)
         if position is not None:
             return position, offset
@@ -233,8 +234,8 @@ class Segment:
         return end, self.end_offset
 
     def find_boundary(self, start: int, end: int) -> tuple[int, int]:
-        """The last batch boundary in (`start`, `end`], as (position, offset); both arguments are
-        positions in the file. If the first batch is longer than that, its end."""
+        """Return the last batch boundary in (`start`, `end`], as (position, offset); both arguments
+        are positions in the file. If the first batch is longer than that, its end."""
         walk = self.indexes.position_before(end, start)
         for position, header in self.headers(walk, self.written_size):
             if position + size_of(header) > end:
@@ -247,7 +248,8 @@ class Segment:
         return self.written_size, self.end_offset
 
     def staged_find(self, offset: int) -> tuple[int, int] | None:
-        """(position, base offset) of the batch that contains `offset` and is not written yet."""
+        """Return (position, base offset) of the batch that contains `offset` and is not written
+        yet."""
         written = self.written_size
         staged = [start for start, at in self.known.items() if start <= offset and at >= written]
         return (self.known[max(staged)], max(staged)) if staged else None

@@ -30,8 +30,10 @@ if TYPE_CHECKING:
 
 
 class SegmentIndexes:
-    """Invariant: both indexes are in memory, or neither is. They have the same batches as the
-    segment, written or not."""
+    """The offset index and the time index of one segment.
+
+    Both are in memory, or neither is. They have the same batches as the segment, written or not.
+    """
 
     __slots__ = (
         "_bytes_since_entry",
@@ -64,9 +66,9 @@ class SegmentIndexes:
         self.clear()
 
     def clear(self) -> None:
-        """The segment is empty."""
+        """Reset the indexes to those of an empty segment."""
         self._offsets: OffsetIndex | None = OffsetIndex()
-        """None until it is loaded."""
+        """The offset index; None until it is loaded."""
         self._times: TimeIndex | None = TimeIndex()
         self._bytes_since_entry = 0
         self.is_full = False
@@ -96,7 +98,8 @@ class SegmentIndexes:
         return index
 
     def add(self, position: int, last_offset: int, size: int, max_timestamp: int) -> None:
-        """A batch of `size` bytes was added to the segment at `position`."""
+        """Update the indexes for a batch of `size` bytes that was added to the segment at
+        `position`."""
         if self._bytes_since_entry > self.interval_bytes:
             self._add_entries(last_offset, position)
         if max_timestamp > self.max_timestamp:
@@ -114,7 +117,8 @@ class SegmentIndexes:
         self._update_is_full(offsets, times)
 
     def _update_is_full(self, offsets: OffsetIndex, times: TimeIndex) -> None:
-        """Sealing the segment adds one more entry to the time index."""
+        """Set `is_full`. Room is left for the one entry that sealing the segment adds to the time
+        index."""
         self.is_full = (
             len(offsets.offsets) >= self._limit_bytes // OFFSET_ENTRY_BYTES
             or len(times.offsets) >= self._limit_bytes // TIME_ENTRY_BYTES - 1
@@ -127,7 +131,8 @@ class SegmentIndexes:
         self.times.truncate(end_offset - self._segment.base_offset)
 
     def largest_timestamp(self) -> tuple[int, int]:
-        """(largest timestamp, last offset of its batch); (-1, base offset) without timestamps."""
+        """Return (largest timestamp, last offset of its batch), or (-1, base offset) without
+        timestamps."""
         if self._offsets is None:
             self._load()
         return self.max_timestamp, self.max_timestamp_offset
@@ -135,8 +140,8 @@ class SegmentIndexes:
     # --- finding batches ------------------------------------------------------------------
 
     def position_for(self, offset: int) -> int:
-        """Position of the last indexed and written batch that ends at or before `offset`; 0 for
-        none."""
+        """Return the position of the last indexed and written batch that ends at or before
+        `offset`, or 0 if there is none."""
         index = self.offsets
         # The index may already have entries of batches that are not written yet.
         number = min(
@@ -148,8 +153,8 @@ class SegmentIndexes:
         return index.positions[number] if self._fits(number) else self.position_for(offset)
 
     def position_before(self, end: int, start: int) -> int:
-        """Position of the last indexed batch that begins in (`start`, `end`], which are positions,
-        or `start` for none."""
+        """Return the position of the last indexed batch that begins in (`start`, `end`], which are
+        positions, or `start` for none."""
         index = self.offsets
         number = index.floor_position(end)
         if number < 0 or index.positions[number] <= start:
@@ -162,7 +167,7 @@ class SegmentIndexes:
         return self.position_before(end, start)
 
     def older_below(self, timestamp: int) -> int:
-        """An offset below which all records are older than `timestamp`."""
+        """Return an offset below which all records are older than `timestamp`."""
         number = self.times.floor(timestamp)
         if number < 0:
             return self._segment.base_offset
@@ -171,7 +176,8 @@ class SegmentIndexes:
         return self._segment.base_offset + self.times.offsets[number]
 
     def _fits(self, number: int) -> bool:
-        """Whether an entry of the offset index matches the log. If not, both were rebuilt."""
+        """Return whether an entry of the offset index matches the log. If not, rebuild both
+        indexes."""
         segment, index = self._segment, self.offsets
         position, relative = index.positions[number], index.offsets[number]
         data = segment.files.read(segment.path, position, HEADER_BYTES)
@@ -188,8 +194,8 @@ class SegmentIndexes:
         return False
 
     def _fits_time(self, number: int) -> bool:
-        """Whether an entry of the time index matches the log. If not, both were rebuilt. Retention
-        relies on these entries, and damage must not delete records."""
+        """Return whether an entry of the time index matches the log. If not, rebuild both indexes.
+        Retention relies on these entries, and damage must not delete records."""
         segment, index = self._segment, self.times
         timestamp, offset = index.timestamps[number], segment.base_offset + index.offsets[number]
         position, _ = segment.find(offset)
@@ -278,7 +284,7 @@ class SegmentIndexes:
             self.first_timestamp = header[Field.MAX_TIMESTAMP]
 
     def encode(self) -> tuple[bytes, bytes]:
-        """The content of the offset index and of the time index."""
+        """Return the contents of the offset index file and of the time index file."""
         relative = self.max_timestamp_offset - self._segment.base_offset
         return self.offsets.encode(), self.times.encode(self.max_timestamp, relative)
 

@@ -10,7 +10,8 @@ from kcluster.core.log.transaction_index import AbortedTransaction
 
 
 class Segments:
-    """Invariant: there is at least one segment, and each begins where the one before it ends."""
+    """The segments of one log. There is at least one, and each begins where the one before it
+    ends."""
 
     __slots__ = ("active", "bases", "items")
 
@@ -32,11 +33,12 @@ class Segments:
         self.active = segment
 
     def locate(self, offset: int) -> int:
-        """Number of the segment that contains `offset`, or 0 if the offset lies before them all."""
+        """Return the index of the segment that contains `offset`, or 0 if the offset lies before
+        them all."""
         return max(bisect_right(self.bases, offset) - 1, 0)
 
     def aborted_transactions(self, offset: int, upto: int) -> list[AbortedTransaction]:
-        """The aborted transactions that began before `upto`, and whose marker is at or above
+        """Return the aborted transactions that began before `upto`, and whose marker is at or above
         `offset`."""
         found: list[AbortedTransaction] = []
         for segment in self.items[self.locate(offset) :]:
@@ -47,7 +49,8 @@ class Segments:
         return found
 
     def synced_from(self, offset: int) -> int:
-        """Exclusive end of the durable records, if all records below `offset` are durable."""
+        """Return the exclusive end of the durable records, if all records below `offset` are
+        durable."""
         for segment in self.items[self.locate(offset) :]:
             offset = max(offset, segment.synced_end)
             if segment.synced_end < segment.end_offset:

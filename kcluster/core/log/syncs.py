@@ -22,14 +22,15 @@ if TYPE_CHECKING:
 
 
 class Target(NamedTuple):
-    """What is durable when a sync has ended."""
+    """A segment and the offset up to which it is durable when a sync has ended."""
 
     segment: Segment
     end_offset: int
 
 
 class Syncs:
-    """Invariant: flushed_end <= written_end of the log."""
+    """Starts the fsyncs of one log, and tracks how far it is durable. `flushed_end` is never above
+    the log's `written_end`."""
 
     __slots__ = (
         "_first_token",
@@ -44,7 +45,8 @@ class Syncs:
     )
 
     def __init__(self, log: LogState, tokens: Iterator[int]) -> None:
-        """`tokens` must be shared by all logs that may ever have the same path."""
+        """Create the tracker for `log`. `tokens` must be shared by all logs that may ever have the
+        same path."""
         self._log = log
         self._tokens = tokens
         self._first_token = next(tokens)
@@ -52,9 +54,10 @@ class Syncs:
         self.flushed_end = 0
         """Exclusive end of the batches that are synced to disk."""
         self.under_way: dict[int, str] = {}
-        """{token: path}"""
+        """The path of each running sync, by its token."""
         self._targets: dict[int, Target] = {}
-        """By token. A truncation removes them, because they may lie above the new log end."""
+        """What each running sync makes durable, by its token. A truncation removes them, because
+        they may lie above the new log end."""
         self.of_truncation = 0
         """Token of the sync after the last truncation, while it runs; otherwise 0."""
         self.unsynced_path = ""
@@ -62,12 +65,13 @@ class Syncs:
         self._last_flush_ms = 0
 
     def begin(self, flushed_end: int, now_ms: int) -> None:
-        """The log was opened, and its records below `flushed_end` are durable."""
+        """Record that the log was opened, and that its records below `flushed_end` are durable."""
         self.flushed_end = flushed_end
         self._last_flush_ms = now_ms
 
     def needs_flush(self, now_ms: int) -> bool:
-        """Whether `flush.messages` or `flush.ms` (monotonic) demand it, or a file is unsynced."""
+        """Whether `flush.messages` or `flush.ms` demand a flush, or a file is unsynced. `now_ms` is
+        monotonic."""
         config = self._log.config
         unflushed = self._log.log_end_offset - self.flushed_end
         return unflushed > 0 and (
@@ -101,7 +105,7 @@ class Syncs:
         self.of_truncation = self.start(turn, self._log.chain.active.path)
 
     def start(self, turn: Turn, path: str) -> int:
-        """Returns the token of the `Synced` event that will follow."""
+        """Start to sync a file. Returns the token of the `Synced` event that will follow."""
         token = next(self._tokens)
         self.under_way[token] = path
         turn.disk.append(Sync(path, token, self.unsynced_path))
@@ -109,7 +113,7 @@ class Syncs:
         return token
 
     def ended(self, event: Synced) -> None:
-        """A sync has ended. `flushed_end` may rise, or the log may fail."""
+        """Handle the end of a sync: raise `flushed_end`, or fail the log after an error."""
         log = self._log
         self.under_way.pop(event.token, None)
         if log.swap is not None and log.swap.synced(event):
@@ -131,8 +135,8 @@ class Syncs:
         self.flushed_end = self._log.chain.synced_from(offset)
 
     def truncated(self, flushed_end: int) -> None:
-        """The log was truncated, and of what is left, the records below `flushed_end` are durable.
-        Running syncs no longer raise it."""
+        """Record that the log was truncated, and that its remaining records below `flushed_end` are
+        durable. Running syncs no longer raise it."""
         self.flushed_end = flushed_end
         self.forget_targets()
 

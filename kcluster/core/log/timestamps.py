@@ -53,8 +53,8 @@ def max_timestamp(log: LogState) -> tuple[int, int]:
 
 
 def _largest_of(log: LogState, segment: Segment) -> tuple[int, int]:
-    """(timestamp, offset) of the first record with the largest timestamp in a segment. Records
-    below the log start do not count."""
+    """Return (timestamp, offset) of the first record with the largest timestamp in a segment.
+    Records below the log start do not count."""
     timestamp, offset = segment.indexes.largest_timestamp()
     at, _ = segment.find(offset)
     _, header = next(segment.headers(at, segment.written_size))
@@ -72,7 +72,8 @@ def _largest_of(log: LogState, segment: Segment) -> tuple[int, int]:
 
 
 def _latest_batch(log: LogState, segment: Segment) -> tuple[int, Header, int] | None:
-    """(position, header, largest timestamp) of the batch with the latest remaining record."""
+    """Return (position, header, largest timestamp) of the batch with the latest remaining
+    record."""
     found: tuple[int, Header, int] | None = None
     start, _ = segment.find(max(log.log_start_offset, segment.base_offset))
     for at, header in segment.headers(start, segment.written_size):
@@ -90,7 +91,7 @@ def _latest_batch(log: LogState, segment: Segment) -> tuple[int, Header, int] | 
 def _times(
     log: LogState, segment: Segment, position: int, header: Header
 ) -> Iterator[tuple[int, int]]:
-    """(offset, timestamp) of each record in a batch.
+    """Yield (offset, timestamp) of each record in a batch.
 
     A batch that is too large to be read gives one pair: its first offset and its largest timestamp.
     A consumer that starts there misses nothing. A producer may have sent a malformed record in a

@@ -65,12 +65,13 @@ class TransactionIndex:
         return int(offset)
 
     def _number(self, offset: int) -> int:
-        """Number of the first entry whose marker is at or above `offset`."""
+        """Return the number of the first entry whose marker is at or above `offset`."""
         return bisect_left(range(len(self)), offset, key=self._marker)
 
     def find(self, offset: int, upto: int) -> tuple[list[AbortedTransaction], bool]:
-        """The transactions that began before `upto`, and whose marker is at or above `offset`. The
-        second value says whether the indexes of later segments have no more of them."""
+        """Return the aborted transactions that began before `upto`, and whose marker is at or above
+        `offset`. The second value says whether the indexes of later segments have no more of
+        them."""
         found: list[AbortedTransaction] = []
         for aborted in self._entries(self._number(offset)):
             if aborted.first_offset < upto:
@@ -90,7 +91,8 @@ class TransactionIndex:
         del self._data[self._number(end_offset) * TXN_ENTRY_BYTES :]
 
     def load(self, data: bytes, base_offset: int) -> None:
-        """Use the content of the file. Raises CorruptLogError if it is damaged."""
+        """Load the index from the content of its file. Raises CorruptLogError if that is
+        damaged."""
         self.has_file = True
         before = base_offset - 1
         if len(data) % TXN_ENTRY_BYTES:

@@ -93,7 +93,7 @@ def undo_staged(log: LogState, turn: Turn) -> None:
 
 
 def _find_cut(log: LogState, segment: Segment, offset: int) -> tuple[int, int]:
-    """(position, base offset) of the batch that contains `offset`, written or not."""
+    """Return (position, base offset) of the batch that contains `offset`, written or not."""
     if offset > log.written_end:
         staged = segment.staged_find(offset)
         if staged is not None:
@@ -132,7 +132,7 @@ def _lower_recovery_point(log: LogState, turn: Turn, offset: int) -> None:
 
 
 def _delete_files(turn: Turn, segment: Segment) -> None:
-    """Delete the files at once. Replies that still refer to them keep them open."""
+    """Delete a segment's files at once. Responses that still refer to them keep them open."""
     segment.indexes.delete(turn)
     segment.aborted.delete(turn)
     turn.disk.append(Delete(segment.path))

@@ -3,7 +3,7 @@
     first batch of a producer --> open --> marker --> ended --> the marker is committed --> over
 
 Before the first batch, the leader asks the transaction coordinator whether this partition is in the
-transaction. Meanwhile a `Guard` stands here, which the marker removes (TXN-6).
+transaction. Meanwhile a `Guard` is kept here, which the marker removes (TXN-6).
 
 A consumer with the isolation level read_committed reads up to the last stable offset: the first
 offset of a transaction that is not over, or the high watermark (TXN-3). A marker above the high
@@ -24,7 +24,8 @@ _ENDED: Final = struct.Struct(">qq")
 
 
 class Guard:
-    """A transaction of one producer, about which the transaction coordinator is asked."""
+    """Tracks whether the transaction coordinator has confirmed that this partition is in a
+    producer's transaction."""
 
     __slots__ = ("end_epoch", "epoch", "is_verified")
 
@@ -48,10 +49,10 @@ class UnfinishedTransactions:
         both are ascending. A transaction is missing if one that ended later had begun before it,
         because only the smallest first offset matters."""
         self.guards: dict[int, Guard] = {}
-        """By producer id. They are not stored: a new leader asks again."""
+        """The verification guards by producer id. They are not stored, because a new leader asks
+        again."""
 
     def guard(self, producer_id: int, epoch: int, end_epoch: int) -> Guard:
-        """The guard of this transaction, which is new when there is none."""
         guard = self.guards.get(producer_id)
         if guard is None or guard.epoch != epoch:
             guard = self.guards[producer_id] = Guard(epoch, end_epoch)
@@ -60,9 +61,9 @@ class UnfinishedTransactions:
     def end(
         self, producer_id: int, producer_epoch: int, marker_offset: int, high_watermark: int
     ) -> tuple[int, int]:
-        """A marker with this epoch has ended the producer's transaction. Returns (its first offset,
-        the first offset of the oldest transaction that is open now); -1 if there is no such
-        transaction."""
+        """Record that a marker with this epoch has ended the producer's transaction. Returns (its
+        first offset, the first offset of the oldest transaction that is open now); -1 if there is
+        no such transaction."""
         guard = self.guards.get(producer_id)
         # The coordinator says yes only when the transaction before has all its markers. So after
         # that, any marker ends this one, also if the client ends it in version 1 of the protocol.
@@ -78,7 +79,8 @@ class UnfinishedTransactions:
         return first_offset, next(iter(self.open.values()), -1)
 
     def first_unstable(self, high_watermark: int) -> int:
-        """The first offset of all transactions that are not over, but at most `high_watermark`."""
+        """Return the first offset of all transactions that are not over, but at most
+        `high_watermark`."""
         self._forget_committed(high_watermark)
         first = next(iter(self.open.values()), high_watermark)
         return min(first, self.ended[0][0] if self.ended else first, high_watermark)
@@ -89,7 +91,8 @@ class UnfinishedTransactions:
             ended.popleft()
 
     def encode_ended(self) -> bytes:
-        """The part of a producer snapshot that Kafka does not have. It is usually empty."""
+        """Encode the transactions whose markers may not be committed yet. This part of a producer
+        snapshot is usually empty, and Kafka does not have it."""
         return b"".join(_ENDED.pack(*ended) for ended in self.ended)
 
     def decode_ended(self, data: bytes) -> None:

@@ -7,9 +7,9 @@
     otherwise            -> denied
 
 The order is that of Kafka's `StandardAuthorizerData`. Both an ACL for everybody and one for all
-hosts match every client. Whoever may read, write, delete or alter something may also describe it,
-and whoever may alter configs may also describe them. This holds only for what is allowed: who is
-denied to read may still describe.
+hosts match every client. A client that may read, write, delete or alter something may also describe
+it, and one that may alter configs may also describe them. This holds only for what is allowed: a
+client that is denied reading may still describe.
 """
 
 from __future__ import annotations
@@ -48,15 +48,18 @@ _IMPLIED_BY: Final = {
 
 
 class Client(msgspec.Struct, frozen=True):
-    """Whom a decision is about."""
+    """The user and the host of a client whose request is authorized."""
 
     user: str
     host: str
-    """Its address, as Python writes it."""
+    """The client's IP address, as Python writes it."""
 
     def is_named_by(self, acl: Acl) -> bool:
-        """Kafka compares hosts as texts, with Java's notation of the address. Here Python's
-        notation counts, too, and a deny counts in every notation."""
+        """Whether an ACL's principal and host apply to this client.
+
+        Kafka compares hosts as strings, with Java's notation of the address. Here Python's notation
+        matches too, and a deny matches in every notation.
+        """
         if acl.principal not in (EVERYBODY, USER_PREFIX + self.user):
             return False
         host = java_address(acl.host) if acl.permission == Permission.DENY else acl.host
@@ -69,20 +72,20 @@ class Verdict(msgspec.Struct, frozen=True):
     """The ACL that decides. None when none does."""
     is_super_user: bool = False
     has_acls: bool = True
-    """Whether any ACL is about the resource, for whomever. False only if that was looked at."""
+    """Whether the resource has any ACL, for any principal. It is False only if that was checked."""
 
 
 class Acls:
-    """The ACLs of a cluster, by what they are about."""
+    """The ACLs of a cluster, indexed by their resources."""
 
     def __init__(self) -> None:
         self._all: dict[Acl, None] = {}
-        """In the order in which they were added."""
+        """All ACLs, in the order in which they were added."""
         self._by_name: dict[tuple[Resource, Pattern, str], list[Acl]] = {}
         self._prefix_sizes: dict[Resource, dict[int, int]] = {}
         """How many ACLs there are for prefixes of each length."""
         self.changes = 0
-        """Rises with each change."""
+        """A counter that rises with each change of the ACLs."""
 
     def __len__(self) -> int:
         return len(self._all)
@@ -119,7 +122,7 @@ class Acls:
                 del sizes[len(acl.name)]
 
     def matching(self, asked: AclFilter) -> list[Acl]:
-        """Sorted by what they are about."""
+        """Return the ACLs that match a filter, sorted by resource."""
         candidates: Iterable[Acl] = self._all
         if (
             asked.name is not None
@@ -131,7 +134,7 @@ class Acls:
         return sorted(acl for acl in candidates if asked.matches(acl))
 
     def about(self, resource: Resource, name: str) -> list[Acl]:
-        """The ACLs that apply to one resource, those with its whole name first."""
+        """Return the ACLs that apply to one resource, those with its whole name first."""
         by_name = self._by_name
         found = [*by_name.get((resource, Pattern.LITERAL, name), ())]
         for size in sorted(self._prefix_sizes.get(resource, ()), reverse=True):
@@ -143,10 +146,12 @@ class Acls:
 
 
 class Authorizer:
-    """Decides with the ACLs of one cluster and the settings about users."""
+    """Decides whether a client may perform an operation, from a cluster's ACLs and its settings
+    about users."""
 
     def __init__(self, super_users: str, allows_without_acls: bool) -> None:
-        """`super_users` is the value of the setting `super.users`: principals, separated by `;`."""
+        """Create an authorizer. `super_users` is the value of the setting `super.users`:
+        principals, separated by `;`."""
         principals = {each.strip() for each in super_users.split(";")}
         # A principal of another type names no user. Old directories may have names without a type.
         self._super_users = {
@@ -165,7 +170,8 @@ class Authorizer:
     def allows(
         self, acls: Acls, client: Client, operation: Operation, resource: Resource, name: str
     ) -> bool:
-        """Whether a client may do this. Decisions are remembered until the ACLs change."""
+        """Whether a client may perform an operation on a resource. Decisions are cached until the
+        ACLs change."""
         if self._decided_with[0] is not acls or self._decided_with[1] != acls.changes:
             self._decided.clear()
             self._decided_with = acls, acls.changes
@@ -196,7 +202,8 @@ class Authorizer:
     def allows_any(
         self, acls: Acls, client: Client, operation: Operation, resource: Resource
     ) -> bool:
-        """Whether a client may do this with at least one resource of a type, which need not exist.
+        """Whether a client may perform an operation on at least one resource of a type, which need
+        not exist.
 
         The rules are those of Kafka's `Authorizer.authorizeByResourceType` (KIP-679). An allow for
         a prefix counts unless a deny has the same prefix or a shorter one."""

@@ -23,8 +23,10 @@ class ScramMechanism(IntEnum):
 
 
 class ScramCredential(msgspec.Struct, frozen=True):
-    """Whoever has it can guess passwords, and can pretend to be a broker, but cannot
-    authenticate."""
+    """The salt and the keys with which a broker checks a user's SCRAM password.
+
+    Somebody who has them can guess passwords and pretend to be a broker, but cannot authenticate.
+    """
 
     salt: bytes
     stored_key: bytes

@@ -25,7 +25,8 @@ _METADATA_VERSIONS: Final = {
 
 
 def supported(release: Release | None) -> dict[str, tuple[int, int]]:
-    """{name: (lowest, highest) level}. Level 0 means that the feature is not used."""
+    """Return {feature: (lowest, highest) level} for a release. Level 0 means that the feature is
+    not used."""
     release = release or RELEASES[-1]
     features = {"metadata.version": (_METADATA_VERSIONS[release],) * 2}
     if release >= (4, 0):  # KIP-848, KIP-890
@@ -40,7 +41,8 @@ def supported(release: Release | None) -> dict[str, tuple[int, int]]:
 
 
 def levels(changed: dict[str, int], release: Release | None) -> dict[str, int]:
-    """The levels of all features in a cluster whose metadata log contains the levels `changed`.
+    """Return the levels of all features in a cluster whose metadata log contains the levels
+    `changed`.
 
     Until a client changes it, a feature has its highest level, also in a directory of an earlier
     kcluster. All processes of a cluster run the same kcluster, so all brokers know that level."""

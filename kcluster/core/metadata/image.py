@@ -40,7 +40,7 @@ class TopicImage(msgspec.Struct):
     name: str
     id: bytes
     partitions: dict[int, r.PartitionChanged] = msgspec.field(default_factory=dict)
-    """By partition index; the indexes are 0 to n-1."""
+    """The state of each partition by its index; the indexes are 0 to n-1."""
     group_placement: r.GroupPlacement = r.GroupPlacement.MASKED_HASH
 
 
@@ -49,8 +49,8 @@ BROKER_RESOURCE = 4
 BROKER_LOGGER_RESOURCE = 8
 CLIENT_METRICS_RESOURCE = 16
 GROUP_RESOURCE = 32
-"""Kafka's types of resources with configs (`ConfigResource.Type`). kcluster has no configs for the
-last three."""
+"""Kafka's types of resources with configs (`ConfigResource.Type`). kcluster has no configs for
+broker loggers and client metrics."""
 
 
 class ClusterImage:
@@ -68,7 +68,7 @@ class ClusterImage:
         self.quotas: dict[Entity, dict[str, float]] = {}
         """{entity: {quota name: value}}."""
         self.credentials: dict[str, dict[ScramMechanism, ScramCredential]] = {}
-        """By user. A user without credentials is not in it."""
+        """The SCRAM credentials by user. A user without credentials has no entry."""
         self.acls = Acls()
         self.features: dict[str, int] = {}
         self.next_producer_id = 0
@@ -170,7 +170,7 @@ class ClusterImage:
                 )
 
     def response_records(self) -> list[r.Record]:
-        """Records that give `responses` when they are replayed in this order."""
+        """Return the records that restore `responses` when they are replayed in this order."""
         return [
             r.RequestAnswered(broker_id, kept.incarnation, number, kept.first_open, response)
             for broker_id, kept in sorted(self.responses.items())
@@ -178,7 +178,8 @@ class ClusterImage:
         ]
 
     def records(self) -> list[r.Record]:
-        """Records that give this image when they are replayed in this order, except `responses`."""
+        """Return the records that restore this image, except `responses`, when they are replayed in
+        this order."""
         out: list[r.Record] = [r.ClusterCreated(self.cluster_id)] if self.cluster_id else []
         out += [r.FeatureChanged(name, level) for name, level in sorted(self.features.items())]
         for _, broker in sorted(self.brokers.items()):

@@ -12,8 +12,8 @@ snapshots.
 
 The log keeps two snapshots, and all records since the older one, so that a damaged snapshot loses
 nothing. It also keeps the latest committed records in memory, for brokers that have to catch up.
-A disk error ends the process, because the controller must not decide what it cannot store. A failed
-fsync is not repeated: the kernel has marked the pages as clean.
+A disk error stops the process, because the controller must not decide what it cannot store. A
+failed fsync is not repeated: the kernel has marked the pages as clean.
 
 After each sync, the committed offset is written to a small file, before other processes receive
 the records. The log must reach at least to that offset, otherwise it has lost its end. After a
@@ -111,7 +111,8 @@ class MetadataLog(msgspec.Struct, eq=False):
         raise DiskError(errno, append.path, "append to the metadata log")
 
     def settle(self, turn: Turn) -> None:
-        """All writes of the turn have ended: start a sync of the files, unless one is running."""
+        """Start a sync of the written files, unless one is running. Call this when all writes of
+        the turn have ended."""
         if self._syncs_under_way or not self._unsynced or turn.disk:
             return
         self._sync_target = self.end_offset
@@ -139,7 +140,8 @@ class MetadataLog(msgspec.Struct, eq=False):
             self._tail_offset += 1
 
     def tail(self, first_offset: int) -> list[r.Record] | None:
-        """Committed records from `first_offset` on; None when they are no longer in memory."""
+        """Return the committed records from `first_offset` on, or None if they are no longer in
+        memory."""
         if not self._tail_offset <= first_offset <= self.committed_offset:
             return None
         start = first_offset - self._tail_offset
@@ -209,8 +211,8 @@ class MetadataLog(msgspec.Struct, eq=False):
         return image
 
     def _newest_snapshot(self, turn: Turn) -> bytes:
-        """The content of the newest undamaged snapshot; b"" without one. Sets `snapshot_offset`,
-        and `_previous_snapshot` to the offset of the undamaged one before it."""
+        """Return the content of the newest undamaged snapshot, or b"" without one. Sets
+        `snapshot_offset`, and `_previous_snapshot` to the offset of the undamaged one before it."""
         names = [name for name in self.files.list(self.directory) if name.endswith(snapshot.SUFFIX)]
         found = b""
         for name in sorted(names, reverse=True):
@@ -230,7 +232,7 @@ class MetadataLog(msgspec.Struct, eq=False):
         return found
 
     def _read_committed(self, turn: Turn) -> int:
-        """The committed offset from its file; 0 when the file is missing or damaged."""
+        """Read the committed offset from its file. Returns 0 if the file is missing or damaged."""
         data = self.files.read(self._committed_path, 0, _COMMITTED.size)
         if len(data) == _COMMITTED.size:
             offset, crc = _COMMITTED.unpack(data)

@@ -36,13 +36,15 @@ NOT_HONOURED: Final = {
 
 
 def entity_of(user: str | None = "", client_id: str | None = "") -> Entity:
-    """The entity of a user, a client id, or both. "" leaves a part out; None is its default."""
+    """Return the quota entity of a user, a client id, or both. "" leaves a part out; None is its
+    default."""
     parts = ((CLIENT_ID, client_id), (USER, user))
     return tuple((kind, name) for kind, name in parts if name != "")
 
 
 def levels(user: str, client_id: str) -> list[tuple[Entity, str, str]]:
-    """The quotas that may apply to a client, in Kafka's order: the first that is set does.
+    """Return the entities whose quota may apply to a client, in Kafka's order. The first that has a
+    quota applies.
 
     Each item is (entity, user, client id). The last two name the clients that share the quota; ""
     stands for all. A client without a client id has only the quotas of its user."""

@@ -39,7 +39,8 @@ class BrokerRegistered(msgspec.Struct, frozen=True, tag=True):
 
 
 class BrokerFenced(msgspec.Struct, frozen=True, tag=True):
-    """A fenced broker leads no partition, is in no ISR and gets no new replicas."""
+    """Records that a broker was fenced. A fenced broker leads no partition, is in no ISR and gets
+    no new replicas."""
 
     broker_id: int
     broker_epoch: int
@@ -236,7 +237,7 @@ def encode(record: Record) -> bytes:
 
 
 def decode(value: bytes | memoryview) -> Record:
-    """Raises msgspec.DecodeError when `value` is not a record."""
+    """Decode one metadata record. Raises msgspec.DecodeError if `value` is not one."""
     return _decoded(_record_decoder, value)
 
 
@@ -246,7 +247,7 @@ def encode_all(records: list[Record]) -> bytes:
 
 
 def decode_all(payload: bytes | bytearray | memoryview) -> list[Record]:
-    """Raises msgspec.DecodeError when `payload` is not a list of records."""
+    """Decode a list of metadata records. Raises msgspec.DecodeError if `payload` is not one."""
     return _decoded(_records_decoder, payload)
 
 

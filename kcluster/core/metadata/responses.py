@@ -21,7 +21,8 @@ requests are ignored if they arrive again."""
 
 
 class KeptResponses(msgspec.Struct):
-    """The responses to the requests of one broker."""
+    """The controller's responses to the forwarded requests of one broker, kept in case it repeats
+    them."""
 
     incarnation: int = 0
     """The incarnation that has sent the requests. The responses for earlier ones are forgotten."""
@@ -35,7 +36,7 @@ class KeptResponses(msgspec.Struct):
         return (incarnation, number) < (self.incarnation, self.first_open)
 
     def response(self, incarnation: int, number: int) -> bytes | None:
-        """The response to this request; None if it has no response yet."""
+        """Return the stored response to a request, or None if it has none yet."""
         return self.responses.get(number) if incarnation == self.incarnation else None
 
     def keep(self, incarnation: int, number: int, first_open: int, response: bytes) -> None:

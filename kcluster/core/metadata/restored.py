@@ -1,15 +1,15 @@
-"""Lets the metadata of a snapshot go on behind everything that the cluster has given out since.
+"""Raises the offsets, epochs and producer ids in restored metadata above all that were used.
 
-Clients that live on after the restore know leader epochs, and producers have ids, that the snapshot
-does not have. A client ignores metadata with an older leader epoch than it knows, and two producers
-with one id would be taken for one (INV-14). So these numbers must never go back.
+Clients that keep running after the restore know leader epochs, and producers have ids, that the
+snapshot does not have. A client ignores metadata with an older leader epoch than it knows, and two
+producers with one id would be taken for one (INV-14). So these numbers must never go back.
 
 They are derived from one number, an offset above all records of the present metadata log:
 
     offsets         continue above it. Broker epochs are offsets, so none is given twice
     leader epochs   are raised to it. Each new leader epoch takes a record, so it is not higher than
                     the offset of that record
-    producer ids    continue behind `PRODUCER_ID_BLOCK` ids for each offset up to it, because each
+    producer ids    continue after `PRODUCER_ID_BLOCK` ids for each offset up to it, because each
                     block of ids takes a record, too
 
 Transactional producers with an older id are fenced (TXN-5). Records of their present transaction
@@ -31,8 +31,8 @@ from kcluster.errors import CorruptLogError
 
 
 def restored_files(saved: Files, present: Files) -> dict[str, bytes]:
-    """The files of a metadata log, by path, that has the metadata of the log in `saved` and goes on
-    behind the one in `present`. Raises CorruptLogError when the saved log is damaged."""
+    """Return the files, by path, of a metadata log that has the metadata of the log in `saved` and
+    continues after the one in `present`. Raises CorruptLogError when the saved log is damaged."""
     image = MetadataLog(saved, 0).load(Turn())
     offset = max(image.next_offset, _bound(present))
     image.next_offset = offset + 1
@@ -52,8 +52,8 @@ def restored_files(saved: Files, present: Files) -> dict[str, bytes]:
 
 
 def _bound(files: Files) -> int:
-    """An offset that no record of this metadata log has reached. It may be higher than necessary
-    when the log is damaged."""
+    """Return an offset that no record of this metadata log has reached. It may be higher than
+    necessary when the log is damaged."""
     try:
         return MetadataLog(files, 0).load(Turn()).next_offset
     except CorruptLogError:

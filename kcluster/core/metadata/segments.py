@@ -61,7 +61,7 @@ def encode_batch(
 
 
 def base_offsets(files: Files, directory: str) -> list[int]:
-    """Base offsets of the existing segments, in ascending order."""
+    """Return the base offsets of the existing segments, in ascending order."""
     stems = [name.removesuffix(SUFFIX) for name in files.list(directory) if name.endswith(SUFFIX)]
     return sorted(int(stem) for stem in stems if stem.isdecimal())
 
@@ -69,7 +69,7 @@ def base_offsets(files: Files, directory: str) -> list[int]:
 def read_segment(
     files: Files, path: str, base_offset: int, committed: int = 0, *, is_last: bool
 ) -> tuple[list[r.Record], int]:
-    """Returns (all records, size of the valid part in bytes).
+    """Read a segment of the metadata log. Returns (all records, size of the valid part in bytes).
 
     Raises CorruptLogError when committed bytes are damaged. Committed is everything in segments
     before the last, everything below `committed`, and what a later batch marks as committed."""
@@ -108,7 +108,8 @@ def _decode(path: str, data: bytes, position: int) -> list[r.Record]:
 
 
 def _batch_at(data: bytes, position: int) -> BatchHeader | None:
-    """The header of the batch at `position`, if the batch is complete and its CRC is correct."""
+    """Return the header of the batch at `position`, if the batch is complete and its CRC is
+    correct."""
     if len(data) - position < HEADER_BYTES:
         return None
     header = read_header(data, position)
@@ -134,8 +135,8 @@ def _is_committed(data: bytes, position: int, offset: int) -> bool:
 
 
 def _batches_behind(data: bytes, position: int) -> Iterator[int]:
-    """Positions of all valid batches after `position`. Every byte that could be the magic byte of a
-    batch is tried, and the CRC decides."""
+    """Yield the positions of all valid batches after `position`. Every byte that could be the magic
+    byte of a batch is tried, and the CRC decides."""
     magic = data.find(b"\x02", position + 17)
     while magic != -1:
         at = magic - 16

@@ -35,8 +35,9 @@ def encode_snapshot(image: ClusterImage) -> bytes:
 
 
 def decode_snapshot(data: bytes) -> ClusterImage:
-    """Raises CorruptLogError when the snapshot is damaged. The caller must compare `next_offset` of
-    the image with the file's name, because the checksum does not cover it."""
+    """Build the image that a snapshot file contains. Raises CorruptLogError when the snapshot is
+    damaged. The caller must compare `next_offset` of the image with the file's name, because the
+    checksum does not cover it."""
     if len(data) < _START or not data.startswith(_MAGIC):
         raise CorruptLogError("it is not a complete snapshot")
     next_offset, crc, size = _HEAD.unpack_from(data, len(_MAGIC))

@@ -23,7 +23,7 @@ def metric_name(name: str) -> str:
 
 
 def topic_name_problem(name: str) -> str | None:
-    """Kafka's error message if no topic may be called `name`, otherwise None."""
+    """Return Kafka's error message if no topic may be called `name`, otherwise None."""
     problem = ""
     if not name:
         problem = "the empty string is not allowed"

@@ -69,8 +69,9 @@ class IncomingStreams:
         failed: Callable[[Replica, Turn, str], None],
         first_stream: int,
     ) -> None:
-        """`taken(replica)` is called when a push has changed a replica, which must then be settled.
-        `failed(replica, turn, cause)` is called when the log has refused the bytes of a push.
+        """Create the follower's side of replication. `taken(replica)` is called when a push has
+        changed a replica, which must then be settled. `failed(replica, turn, cause)` is called when
+        the log has refused the bytes of a push.
 
         `first_stream` must be higher than all stream ids of this broker's earlier incarnations,
         because leaders may still send messages about those."""
@@ -130,8 +131,8 @@ class IncomingStreams:
             self.to_open[replica] = None
 
     def leader_died(self, broker_id: int, turn: Turn) -> None:
-        """The leader's process has ended. Open the streams again, in case the same broker leads
-        after a restart."""
+        """Open the streams from a leader again after its process has exited, in case the same
+        broker leads after a restart."""
         for replica in [
             replica
             for replica in self._replicas.values()
@@ -232,7 +233,8 @@ class IncomingStreams:
     # --- messages to leaders --------------------------------------------------------------
 
     def written(self, replica: Replica) -> None:
-        """More records are stored safely than were acknowledged."""
+        """Queue an acknowledgement for a replica that has stored more records safely than it has
+        acknowledged."""
         state = replica.follower
         if state is not None and state.phase is Phase.STREAMING:
             state.needs_ack = True

@@ -41,7 +41,7 @@ class FollowerState:
         self.due_ms = 0
         self.last_push_ms = 0
         self.leader_high_watermark = -1
-        """The highest one received on this stream."""
+        """The highest high watermark that the leader has sent on this stream."""
         self.leader_log_start = -1
         self.needs_ack = False
         self.fetches: dict[FetchWaiter, None] = {}

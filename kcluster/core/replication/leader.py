@@ -49,7 +49,8 @@ RETRY_MS: Final = 1000
 """How long the leader waits for a response to AlterPartition before it sends the request again."""
 
 UNCLEAR_RETRY_MS: Final = 5000
-"""The same after a response that does not tell whether the change was made."""
+"""How long the leader waits before it sends AlterPartition again after a response that does not
+tell whether the change was made."""
 
 REFUSED_PAUSE_MS: Final = 500
 """How long the leader proposes no other change after a refusal."""
@@ -70,7 +71,8 @@ class Membership(Protocol):
 
 class FetchWaiter(Protocol):
     def wake(self) -> None:
-        """The readable records of a partition, or its role on this broker, have changed."""
+        """Wake the fetch, because the readable records of a partition, or its role on this broker,
+        have changed."""
         ...
 
 
@@ -94,7 +96,8 @@ class LeaderState:
     ) -> None:
         self.me = me
         self.log = log
-        """It has the high watermark, which only `advance` moves while this broker leads."""
+        """The partition's log. It has the high watermark, which only `advance_high_watermark` moves
+        while this broker leads."""
         self.topic_id = state.topic_id
         self.partition = state.partition
         self.leader_epoch = state.leader_epoch
@@ -104,8 +107,8 @@ class LeaderState:
         self.proposal: Proposal | None = None
         self.epoch_start_offset = log.log_end_offset
         self.position = log.acknowledgeable_end
-        """Exclusive end of the records that this leader counts for itself and pushes. `moved` sets
-        it to the log's `acknowledgeable_end` at the end of a turn."""
+        """Exclusive end of the records that this leader counts for itself and pushes.
+        `update_position` sets it to the log's `acknowledgeable_end` at the end of a turn."""
         self.followers = {
             id: FollowerProgress(id, now_ms, is_in_sync=id in self.isr)
             for id in self.replicas
@@ -158,7 +161,8 @@ class LeaderState:
     # --- this turn's batches --------------------------------------------------------------
 
     def staged(self, base_offset: int, end_offset: int, batch: Buffer) -> None:
-        """The log has accepted `batch`, which will be written at the end of the turn."""
+        """Keep a batch that the log has accepted and will write at the end of the turn, so that it
+        can be pushed to followers from memory."""
         if not self.tail:
             self.tail_base = base_offset
         self.tail.append((end_offset, batch))
@@ -182,7 +186,8 @@ class LeaderState:
     # --- positions and the high watermark -------------------------------------------------
 
     def moved(self, position: int, now_ms: int) -> None:
-        """The leader's own position has risen."""
+        """Set the leader's own position after it has risen. Followers at the old position count as
+        caught up until now."""
         before = self.position
         if position == before:
             return
@@ -332,8 +337,8 @@ class LeaderState:
         return False
 
     def committed(self, isr: tuple[int, ...], partition_epoch: int) -> bool:
-        """The controller has made a change. This is called for its response and for the metadata;
-        the later of the two has no effect."""
+        """Apply an ISR change that the controller has made, and return whether it is new. This is
+        called for its response and for the metadata; the later of the two has no effect."""
         if partition_epoch <= self.partition_epoch:
             return False
         self.isr = isr

@@ -58,7 +58,8 @@ class FollowerProgress:
         return self.log_end == leader_end or now_ms - self.caught_up_ms <= lag_max_ms
 
     def opened(self, incarnation: int, log_end: int, leader_end: int, now_ms: int) -> None:
-        """The follower has opened a stream at `log_end`. Up to there, both logs are equal."""
+        """Record that the follower has opened a stream at `log_end`. Up to there, both logs are
+        equal."""
         self.incarnation = incarnation
         self.log_end = log_end
         self.target_end = UNKNOWN
@@ -68,7 +69,8 @@ class FollowerProgress:
             self.target_end, self.target_ms = leader_end, now_ms
 
     def moved(self, log_end: int, leader_end: int, now_ms: int) -> None:
-        """The follower has acknowledged `log_end`. The leader's own position is `leader_end`."""
+        """Record that the follower has acknowledged `log_end`. The leader's own position is
+        `leader_end`."""
         self.log_end = log_end
         if log_end >= leader_end:
             self.caught_up_ms = now_ms
@@ -80,7 +82,7 @@ class FollowerProgress:
             self.target_end, self.target_ms = leader_end, now_ms
 
     def caught_up_until(self, now_ms: int) -> None:
-        """The follower had all records until now, when the leader appends more.
+        """Record that the follower had all records until now, when the leader appends more.
 
         An idle follower sends nothing. Without this, `caught_up_ms` would be old after an idle
         minute, and the next write would remove the follower from the ISR."""

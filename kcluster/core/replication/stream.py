@@ -1,4 +1,4 @@
-"""What a leader knows about its open streams to followers: see `streams.py`."""
+"""What a leader knows about its open streams to followers: see `push_sessions.py`."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """The leader's side of replication: it pushes new batches to each follower broker.
 
     OutgoingStreams
-      peers       broker id -> Peer      unacknowledged bytes, streams by id
-                  Peer.queue             streams with something to push, served in turn
+      peers       broker id -> FollowerBroker: unacknowledged bytes, streams by id
+                  FollowerBroker.queue   streams with something to push, served in turn
 
 At the end of a turn, each follower broker gets at most *one* `Push` message, with batches of many
 partitions. Batches of this turn are taken from memory if the follower has all earlier ones,
@@ -77,9 +77,10 @@ class OutgoingStreams:
         *,
         are_followers_read: bool = False,
     ) -> None:
-        """`max_read_bytes` limits how much of one partition is read from its file for one push.
-        `damaged(replica, error)` is called when a log's file is found to be damaged.
-        `are_followers_read` says whether consumers may read from followers (KIP-392)."""
+        """Create the leader's side of replication. `max_read_bytes` limits how much of one
+        partition is read from its file for one push. `damaged(replica, error)` is called when a
+        log's file is found to be damaged. `are_followers_read` says whether consumers may read from
+        followers (KIP-392)."""
         self._are_followers_read = are_followers_read
         self._damaged = damaged
         self._max_read_bytes = max(1, max_read_bytes)
@@ -94,14 +95,14 @@ class OutgoingStreams:
 
     def open(self, source: int, incarnation: int, entry: OpenEntry, replica: Replica, turn: Turn
              ) -> None:  # fmt: skip
-        """A follower has opened a stream and stated its position. Tell it where to truncate if the
-        logs differ, otherwise begin to push.
+        """Open the stream that a follower has requested at its position. Tell the follower where to
+        truncate if the logs differ, otherwise begin to push.
 
         The caller has checked the entry's leader epoch, and that `source` is a follower.
         """
         known = self.peers.get(source)
         if known is not None and incarnation < known.incarnation:
-            # A late message from an ended incarnation.
+            # A late message from an incarnation that has exited.
             return
         leader = replica.leader
         assert leader is not None and entry.leader_epoch == leader.leader_epoch
@@ -176,7 +177,7 @@ class OutgoingStreams:
                 self.close(progress.stream)
 
     def drop_peer(self, broker_id: int) -> None:
-        """An incarnation of a follower broker has ended: close its streams."""
+        """Close the streams to a follower broker whose process has exited."""
         peer = self.peers.pop(broker_id, None)
         if peer is not None:
             for stream in list(peer.streams.values()):
@@ -187,7 +188,7 @@ class OutgoingStreams:
     def acknowledged(
         self, source: int, incarnation: int, entries: Iterable[AckEntry], turn: Turn
     ) -> list[Replica]:
-        """Process a follower's positions. Returns the replicas that must be settled therefore."""
+        """Process a follower's positions. Returns the replicas that must be settled as a result."""
         peer = self.peers.get(source)
         moved: list[Replica] = []
         unknown: list[RefuseEntry] = []

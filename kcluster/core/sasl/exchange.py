@@ -1,4 +1,4 @@
-"""What a mechanism returns for a token of the client."""
+"""Defines the results that a SASL mechanism can return for a client's token."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ class Accepted(msgspec.Struct, frozen=True):
 
 
 class Rejected(msgspec.Struct, frozen=True):
-    """The client is not who it says."""
+    """The result of an authentication that has failed."""
 
     why: str
-    """For the log of the broker. The client must not learn it, because it may tell whether a user
-    exists."""
+    """The reason, for the broker's log. The client must not learn it, because it may tell whether a
+    user exists."""
     user: str = ""
     """The user as whom it wanted to authenticate, if that is known."""
     text: str = ""
@@ -36,7 +36,8 @@ class Rejected(msgspec.Struct, frozen=True):
 
 
 class Check(Protocol):
-    """The check of the token takes long."""
+    """A check of credentials that takes long, so that it has to run outside the broker's event
+    loop."""
 
     def run(self) -> Accepted | Rejected:
         """Returns the result. It may be called in any thread."""
@@ -46,6 +47,6 @@ StepResult = Challenge | Accepted | Rejected | Check
 
 
 class Exchange(Protocol):
-    """One attempt to authenticate."""
+    """The server's side of one authentication attempt with a SASL mechanism."""
 
     def evaluate(self, token: bytes) -> StepResult: ...

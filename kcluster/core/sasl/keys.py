@@ -20,17 +20,18 @@ KEYS_MAX: Final = 100
 
 MODULUS_BITS: Final = range(2048, 8192 + 1)
 EXPONENT_BITS: Final = 32
-"""Larger numbers would hold up the broker."""
+"""The largest RSA exponent that is accepted, in bits. Larger numbers would block the broker for too
+long."""
 
 RSA: Final = "RSA"
 
 COORDINATE_BYTES: Final = {"P-256": 32, "P-384": 48, "P-521": 66}
-"""By elliptic curve."""
+"""The size of one coordinate of a public key, by elliptic curve."""
 
 
 class Algorithm(msgspec.Struct, frozen=True):
     kind: str
-    """The kind of key that it needs: see `Key.kind`."""
+    """The kind of key that it needs: see `JsonWebKey.kind`."""
     hash: str
     """The name of its class in `cryptography.hazmat.primitives.hashes`."""
 
@@ -46,7 +47,7 @@ ALGORITHMS: Final = {
 
 
 class InvalidToken(Exception):
-    """The message says why."""
+    """A JSON web token is malformed or not acceptable. The message says why."""
 
 
 class Key(msgspec.Struct, frozen=True):
@@ -87,7 +88,8 @@ def read_keys(data: bytes) -> list[Key]:
 
 
 def _read_key(key: dict[str, Any]) -> list[Key]:
-    """Empty if it is of another kind, or not for signatures."""
+    """Parse one JSON web key into a list of one key. The list is empty if the key is of an
+    unsupported kind, or not for signatures."""
     curve = key.get("crv")
     if key["kty"] == "RSA":
         kind, names = RSA, ("n", "e")

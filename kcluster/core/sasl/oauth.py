@@ -29,7 +29,8 @@ INVALID: Final = b'{"status":"invalid_token"}'
 
 class OauthExchange:
     def __init__(self, rules: TokenRules, now_ms: int) -> None:
-        """`now_ms`: the real time."""
+        """Start an OAUTHBEARER exchange. `now_ms` is the real time, against which the token's
+        expiry is checked."""
         self._rules = rules
         self._now_ms = now_ms
         self._refused: Rejected | None = None

@@ -61,7 +61,7 @@ class PasswordCheck:
 class PlainExchange(msgspec.Struct, eq=False):
     _credentials: Mapping[str, Mapping[ScramMechanism, ScramCredential]]
     _secret: str
-    """It goes into made-up salts."""
+    """The secret from which the fake salts of unknown users are derived."""
 
     def evaluate(self, token: bytes) -> PasswordCheck | Rejected:
         try:

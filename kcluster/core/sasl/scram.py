@@ -47,14 +47,14 @@ _UNESCAPED: Final = {"=2C": ",", "=3D": "="}
 def salted_password(
     password: str, salt: bytes, iterations: int, mechanism: ScramMechanism
 ) -> bytes:
-    """The result of PBKDF2. It takes some milliseconds."""
+    """Hash a password with PBKDF2, as SCRAM does. This takes some milliseconds."""
     return hashlib.pbkdf2_hmac(HASHES[mechanism], password.encode(), salt, iterations)
 
 
 def credential_of(
     salted: bytes, salt: bytes, iterations: int, mechanism: ScramMechanism
 ) -> ScramCredential:
-    """What the metadata keeps of a salted password."""
+    """Derive the SCRAM credential that the metadata stores from a salted password."""
     name = HASHES[mechanism]
     client_key = hmac.digest(salted, b"Client Key", name)
     return ScramCredential(
@@ -73,8 +73,8 @@ def pretended(user: str, secret: str, mechanism: ScramMechanism) -> ScramCredent
 
 
 class ScramExchange:
-    """It keeps only hashes of the first messages, because a client that has not authenticated
-    chooses their size."""
+    """The broker's side of one SCRAM authentication. It keeps only hashes of the first messages,
+    because a client that has not authenticated chooses their size."""
 
     def __init__(
         self,
@@ -83,7 +83,8 @@ class ScramExchange:
         secret: str,
         nonce: bytes,
     ) -> None:
-        """`secret` goes into made-up salts. `nonce` is random, and used only here."""
+        """Start a SCRAM exchange. The fake salts of unknown users are derived from `secret`.
+        `nonce` is random, and used only here."""
         self._mechanism = mechanism
         self._credentials = credentials
         self._secret = secret

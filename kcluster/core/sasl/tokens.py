@@ -30,7 +30,7 @@ class TokenRules(msgspec.Struct, frozen=True):
     keys: Sequence[Key] = ()
     accepts_unsigned: bool = False
     issuer: str = ""
-    """Empty for any."""
+    """The issuer that a token must have; empty for any."""
     audience: Sequence[str] = ()
     """A token must be for one of these. If there is none, `ignores_audience` counts."""
     ignores_audience: bool = False
@@ -42,7 +42,8 @@ class TokenRules(msgspec.Struct, frozen=True):
 
 
 def read_token(token: str, rules: TokenRules, now_ms: int) -> tuple[str, int]:
-    """The user in a token, and the real time in ms at which it ends. Raises InvalidToken."""
+    """Validate a JSON web token. Return its user, and the real time in ms at which it expires.
+    Raises InvalidToken."""
     parts = token.split(".")
     if len(parts) != 3:
         raise InvalidToken("it is not a JSON web token")
@@ -74,7 +75,8 @@ def user_in(token: str, user_claim: str) -> str:
 
 
 def _read_unsigned(claims: dict[str, Any], user_claim: str, now_ms: int) -> tuple[str, int]:
-    """Kafka allows no difference between clocks here, and ignores `nbf`, `iss` and `aud`."""
+    """Validate the claims of an unsigned token, and return its user and its expiry time in ms.
+    Kafka allows no clock skew here, and ignores `nbf`, `iss` and `aud`."""
     ends_ms, issued_ms = _time_ms(claims, "exp"), _time_ms(claims, "iat")
     if ends_ms is None:
         raise InvalidToken("it has no end (exp)")
@@ -109,7 +111,8 @@ def _read_signed(claims: dict[str, Any], rules: TokenRules, now_ms: int) -> tupl
 
 
 def _check_times(claims: dict[str, Any], skew_ms: int, now_ms: int) -> int:
-    """Returns the end of a signed token. jose4j drops the fractions of seconds."""
+    """Check the `exp`, `iat` and `nbf` claims of a signed token, and return its expiry time in ms.
+    Fractions of seconds are dropped, as in jose4j."""
     ends_ms, issued_ms, begins_ms = (
         None if (ms := _time_ms(claims, name)) is None else ms - ms % 1000
         for name in ("exp", "iat", "nbf")
@@ -144,7 +147,8 @@ def _check_audience(claim: object, expected: Sequence[str]) -> None:
 
 
 def _check_scopes(claim: object, name: str) -> None:
-    """Kafka takes a text as one scope, and ignores a claim that is neither text nor a list."""
+    """Raise InvalidToken if a scope is empty, is not a string, or occurs twice. Kafka takes a
+    string as one scope, and ignores a claim that is neither a string nor a list."""
     scopes = [claim] if isinstance(claim, str) else claim if isinstance(claim, list) else []
     if not all(isinstance(each, str) and each.strip(BLANKS) for each in scopes):
         raise InvalidToken(f"it has a scope that is empty or not text ({name})")

@@ -1,6 +1,7 @@
 """Reads any file of a replica or of the coordinator, for `kcluster dump-segment`.
 
-    dump()  yields the entries of the file in order, a Flaw for each damaged part, and a Remark for
+    dump_file()  yields the entries of the file in order, a Flaw for each damaged part, and a Remark
+                 for
             something unusual that is not damage
 
 The name of a file shows what kind it is. It may have the suffix that a deletion or a compaction
@@ -72,7 +73,7 @@ class TransactionalProducer(msgspec.Struct, frozen=True):
     producer_id: int
     producer_epoch: int
     coordinator_epoch: int
-    """Of the transaction coordinator that wrote its last marker; -1 if there is none."""
+    """The epoch of the transaction coordinator that wrote the last marker; -1 if there is none."""
     open_since: int
     """The first offset of its open transaction; -1 if there is none."""
 
@@ -127,7 +128,7 @@ def kind_of(name: str) -> str:
 
 
 def dump(path: Path, *, with_records: bool = False) -> Iterator[Entry]:
-    """Yield the entries of a file. `kind_of` must know its name."""
+    """Yield the entries of a file. `file_kind` must know its name."""
     name = _ADDED_SUFFIX.sub("", path.name)
     if name in _BY_NAME:
         data = path.read_bytes()

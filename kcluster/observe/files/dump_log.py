@@ -81,7 +81,7 @@ class Batch(msgspec.Struct, frozen=True, omit_defaults=True):
     crc: int
     is_crc_ok: bool
     records: list[dict[str, Any]] | None = None
-    """Results of `show_record`. None if records were not requested, or cannot be read."""
+    """Results of `record_to_json`. None if records were not requested, or cannot be read."""
 
 
 def file_offset(path: Path) -> int:
@@ -218,7 +218,8 @@ def show_record(record: Record, topic: str, *, is_control: bool = False) -> dict
 
 
 def show_metadata(record: records.Record) -> dict[str, Any]:
-    """A record of the metadata as JSON values, without the keys that belong to passwords."""
+    """Convert a metadata record to JSON values, leaving out the SCRAM keys that are derived from
+    passwords."""
     shown: dict[str, Any] = msgspec.to_builtins(record)
     if isinstance(record, records.ScramCredentialChanged) and record.credential is not None:
         shown["credential"] = {"iterations": record.credential.iterations}

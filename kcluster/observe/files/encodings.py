@@ -1,7 +1,7 @@
 """Converts text in the encodings that editors and spreadsheets write to UTF-8.
 
     chunks of input --LineReader--> lines in UTF-8, without line ends     `produce`
-    a whole file --decoded--> str                                         kcluster.toml
+    a whole file --decode_file--> str                                         kcluster.toml
 
 The encoding is recognized by its byte-order mark or, in JSON, by the positions of the zero bytes in
 the first 4 bytes (RFC 4627, section 3). Other encodings are not guessed: text in a legacy code page
@@ -63,8 +63,8 @@ def codec_named(name: str) -> str:
 
 
 def marked(content: bytes, *, is_json: bool = False) -> tuple[str, int] | None:
-    """(encoding, length of its byte-order mark), recognized by the first bytes. None if there is no
-    mark and, with `is_json`, no pattern of zero bytes."""
+    """Return (encoding, length of its byte-order mark), detected from the first bytes. Return None
+    if there is no mark and, with `is_json`, no pattern of zero bytes."""
     for mark, name in MARKS:
         if content.startswith(mark):
             return name, len(mark)
@@ -84,8 +84,8 @@ _JSON_ZEROS: Final = {
 
 
 def decoded(content: bytes, place: str, hint: str = "") -> str:
-    """The text of a whole file, with \\n as line ends. UsageError, which names the line, if it
-    cannot be decoded. `place`: the file's name for the error."""
+    """Decode the content of a whole file, with \\n as line ends. Raises UsageError, which names the
+    line, if it cannot be decoded. `place`: the file's name for the error."""
     name, length = marked(content) or marked(content, is_json=True) or ("utf-8", 0)
     try:
         text = content[length:].decode(name)
@@ -102,7 +102,7 @@ def decoded(content: bytes, place: str, hint: str = "") -> str:
 
 
 def read_toml(file: Path, hint: str = "") -> dict[str, Any]:
-    """Raises UsageError, which names the line, when the file cannot be read or parsed."""
+    """Read and parse a TOML file. Raises UsageError, which names the line, if that fails."""
     import tomllib  # noqa: PLC0415 - most commands read no such file
 
     try:
@@ -144,7 +144,7 @@ class LineReader:
     whole input has no LF, as in files of the classic Mac OS."""
 
     def __init__(self, encoding: str = AUTO, *, is_json: bool = False, source: str = "") -> None:
-        """`source`: the command that reads the input, for hints."""
+        """`source` is the command that reads the input; error hints name it."""
         self.problem: UsageError | None = None
         """Why the line after the last returned one cannot be read. No more lines follow it."""
         self._count = 0

@@ -75,13 +75,14 @@ class _Line(msgspec.Struct, forbid_unknown_fields=True):
 FIELDS: Final = tuple(_Line.__struct_fields__)
 _NAMES: Final = tuple(f'"{name}"'.encode() for name in FIELDS)
 OTHER_NAMES: Final = {"payload": "value", "message": "value", "ts": "timestamp"}
-"""Field names of other tools, such as kcat, and ours."""
+"""Maps field names of other tools, such as kcat, to the names used here."""
 
 _DECODER: Final = msgspec.json.Decoder(_Line)
 
 
 def parsed(line: bytes, number: int) -> Input:
-    """Read a line. UsageError, which names the line, if it is not a record."""
+    """Parse one JSON line as a record. Raises UsageError, which names the line, if it is not
+    one."""
     try:
         found = _DECODER.decode(line)
         if found.headers or b"\\u" in line or any(line.count(name) > 1 for name in _NAMES):

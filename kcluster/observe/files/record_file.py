@@ -1,4 +1,5 @@
-"""Reads a whole file of records: the input of `kcluster test-app`, or the first ones of a topic."""
+"""Reads a whole file of records: the input of `kcluster test-app`, or the seed records of a
+topic."""
 
 from __future__ import annotations
 
@@ -54,7 +55,8 @@ def read_records(path: Path, least: int, hint: str = "") -> list[jsonl.Input]:
 
 
 def misreading(path: Path, records: Sequence[jsonl.Input]) -> str:
-    """A warning if the lines of a file have become values, but are probably meant otherwise."""
+    """Return a warning if each line of a file became a record value although the file seems to be
+    kcat -J output or CSV with a header. Return "" otherwise."""
     first = records[0].value or b""
     if {"topic", "partition", "offset", "payload"} <= (json_object(first) or {}).keys():
         cure = "jq -c '{key, value: .payload}' converts them"
@@ -65,13 +67,14 @@ def misreading(path: Path, records: Sequence[jsonl.Input]) -> str:
 
 
 def _is_record(line: bytes) -> bool:
-    """With a key and a value, a line with an unknown field is a record that has a mistake."""
+    """Return whether a line looks like a record of `consume -o jsonl`. A line with a key and a
+    value counts even if it has an unknown field, which is then reported as a mistake."""
     names = (json_object(line) or {}).keys() if b'"value' in line else set()
     return bool(names & {"value", "value_base64"}) and ("key" in names or names <= {*jsonl.FIELDS})
 
 
 def json_object(text: bytes) -> dict[str, Any] | None:
-    """The object that a text is in JSON; None for any other text."""
+    """Parse `text` as a JSON object. Return None if it is anything else."""
     with contextlib.suppress(ValueError, RecursionError):
         if isinstance(value := json.loads(text), dict):
             return value

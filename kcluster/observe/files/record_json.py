@@ -20,9 +20,9 @@ _CONTROLS: Final = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2
 
 
 def for_terminal(content: bytes) -> bytes:
-    """The content with escapes in place of control characters and of bytes that are not UTF-8,
-    because a terminal would follow them. JSON keeps its meaning: it has no raw character below the
-    space, and the others are escaped as JSON does it."""
+    """Escape control characters and bytes that are not UTF-8, because a terminal would interpret
+    them. JSON keeps its meaning: it has no raw character below the space, and the others get JSON
+    escapes."""
 
     def escape(found: re.Match[str]) -> str:
         code = ord(found[0])
@@ -32,7 +32,8 @@ def for_terminal(content: bytes) -> bytes:
 
 
 def content_field(name: str, content: bytes | None) -> dict[str, str | None]:
-    """{`name`: text}, or {`name`_base64: ...} if the bytes are not UTF-8."""
+    """Return a JSON field for a key or value: {name: text}, or {name_base64: ...} if the bytes are
+    not UTF-8."""
     if content is None:
         return {name: None}
     try:

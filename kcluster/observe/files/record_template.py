@@ -67,7 +67,6 @@ def parse_template(text: str) -> Template:
 
 
 def format_record(template: Template, consumed: ConsumerRecord) -> bytes:
-    """Return the text of a record."""
     return b"".join(
         part if isinstance(part, bytes) else FIELDS[part](consumed) for part in template
     )

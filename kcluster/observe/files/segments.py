@@ -160,7 +160,7 @@ def _read_headers(
     files: ReadOnlyFiles, path: str, size: int, add: Callable[[BatchHeader], None]
 ) -> str:
     """Pass the header of each batch to `add`. Returns why the file cannot be read to its end, or an
-    empty text."""
+    empty string."""
     position = 0
     try:
         while position < size:

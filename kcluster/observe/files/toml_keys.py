@@ -25,16 +25,19 @@ def flat_values(
 
 
 def value_text(value: Any) -> str:
-    """A value as a command line or Kafka has it."""
+    """Format a TOML value as a command-line option or a Kafka config: lists with commas, booleans
+    in lower case."""
     if isinstance(value, list):
         return ",".join(map(value_text, value))
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
 def place_of(file: Path, keys: Sequence[str | int]) -> str:
-    """The name of the file, and the line of these keys or of the deepest of them that it has.
+    """Return "FILE, line N" for the path `keys`, or for the longest prefix of it that the file has.
 
-    tomllib reports no lines, so this searches for the shortest beginning that has the keys."""
+    tomllib reports no line numbers, so this searches for the fewest leading lines that contain the
+    keys.
+    """
     import tomllib  # noqa: PLC0415 - most commands read no such file
 
     from kcluster.observe.files.encodings import decoded  # noqa: PLC0415
@@ -42,7 +45,8 @@ def place_of(file: Path, keys: Sequence[str | int]) -> str:
     lines = decoded(file.read_bytes(), str(file)).split("\n")
 
     def depth(count: int) -> int:
-        """How many of the keys are in the first lines, with the rest of a value that they begin."""
+        """Return how many of `keys` the first `count` lines contain. A multi-line value that begins
+        in these lines is read to its end."""
         found = 0
         value: Any = {}
         for end in range(count, min(count + VALUE_LINES_MAX, len(lines)) + 1):

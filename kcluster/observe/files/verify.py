@@ -70,7 +70,7 @@ class Report(msgspec.Struct):
 
 
 class Cluster(msgspec.Struct):
-    """The cluster to check."""
+    """The directory, brokers and metadata of the cluster whose files are checked."""
 
     name: str
     directory: Path

@@ -143,7 +143,8 @@ def _check_segment(
 def _indexes(
     replica: CheckedReplica, files: ReadOnlyFiles, path: str, base_offset: int, *, is_sealed: bool
 ) -> tuple[dict[int, int], dict[int, int]]:
-    """{position: last offset of the batch there}, {last offset: timestamp}."""
+    """Read the offset index and the time index of a segment. Return ({position: last offset of the
+    batch there}, {last offset: timestamp})."""
 
     def read(kind: type[Index], suffix: str) -> Index:
         """The index, or an empty one if it is missing or damaged."""

@@ -10,7 +10,8 @@ from kcluster.supervisor_client.find import connect, holder, recorded_cluster
 
 
 def target_of(name: str) -> Cluster:
-    """Raises UsageError when the metadata of the cluster cannot be read."""
+    """Find the directory, brokers and metadata of the local cluster with this name. Raises
+    UsageError when its metadata cannot be read."""
     directory, recorded = recorded_cluster(name)
     brokers = [broker.id for broker in recorded.brokers]
     if holder(directory) is not None:

@@ -1,4 +1,4 @@
-"""Checks the transaction indexes of one replica: they must have what its batches say."""
+"""Checks that the transaction indexes of one replica match the aborted transactions in its log."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class IndexCheck:
         """{offset of the marker: (producer id, first offset that is left)}"""
 
     def add(self, batch: StoredBatch, aborted: list[StoredBatch]) -> None:
-        """`aborted` are the batches that `batch` aborts."""
+        """Record the next batch of the segment. `aborted` are the batches that it aborts."""
         if batch.header[Field.ATTRIBUTES] & CONTROL:
             self._markers.add(batch.base_offset)
         if aborted:
@@ -50,8 +50,9 @@ class IndexCheck:
     def compare(
         self, replica: CheckedReplica, files: ReadOnlyFiles, log: str, base_offset: int
     ) -> None:
-        """Compare the index of a sealed segment. Others may have none yet. `log` is the path of
-        its log file."""
+        """Compare the transaction index of a sealed segment with the collected aborts, and report
+        differences as damage. Other segments may have no index yet. `log` is the path of the log
+        file."""
         index = TransactionIndex(log.removesuffix(".log") + TXN_INDEX)
         size = files.size(index.path)
         if size >= 0:

@@ -26,7 +26,7 @@ HELD_MS = 1_000
 def compose(
     state: ClusterState, name: str, bootstrap: str, unknown: dict[str, str], at_ms: int
 ) -> ClusterSnapshot:
-    """`at_ms` is the wall clock time."""
+    """Build a snapshot from the polled state of a Kafka cluster. `at_ms` is the wall-clock time."""
     statuses = []
     rates: dict[str, dict[int, float]] = {}
     responding = {id for id, each in state.brokers.items() if each.responds}

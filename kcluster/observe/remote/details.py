@@ -100,7 +100,8 @@ def settings(state: ClusterState, channel: Channel) -> Operation[None]:
 
 
 def controller(state: ClusterState, channel: Channel) -> Operation[None]:
-    """With KRaft, the controller in Metadata is a random broker, so the quorum is asked."""
+    """Find the active controller. With KRaft, Metadata names a random broker as the controller, so
+    this sends DescribeQuorum."""
     log = quorum.TopicData(topic_name="__cluster_metadata", partitions=[quorum.PartitionData()])
     leader = None
     try:
@@ -134,7 +135,8 @@ def reassignments(state: ClusterState, channel: Channel) -> Operation[None]:
 
 
 def eligible_leaders(state: ClusterState, channel: Channel) -> Operation[None]:
-    """A partition has eligible leaders only while its ISR is below the minimum (KIP-966)."""
+    """Request the eligible leader replicas (ELR) of the partitions that may have some. A partition
+    has them only while its ISR is below the minimum (KIP-966)."""
     names = {
         each.topic
         for each in state.partitions

@@ -1,4 +1,4 @@
-"""The query about groups, whose responses become events.
+"""Polls the groups of a Kafka cluster, and reports their rebalances as events.
 
 Each poll lists the groups of a broker, and describes some of them: first those whose state has
 changed, then those that were described longest ago. So the cost of a poll hardly grows with the
@@ -53,7 +53,8 @@ class _Group:
     listed_ms: int = 0
     described_ms: int = 0
     hidden_until_ms: int = 0
-    """The user may list the group, but not describe it."""
+    """The group is not described again before this time, because the user may list it but not
+    describe it."""
 
 
 @dataclass(slots=True)
@@ -97,7 +98,7 @@ class Groups:
     def _choose(
         self, state: ClusterState, id: int, listed: list[GroupListing]
     ) -> list[GroupListing]:
-        """Take the list of a broker, and return the groups to describe."""
+        """Store the group list of a broker, and return the groups to describe next."""
         now_ms, wanted = state.now_ms, []
         groups = self._groups = {
             name: each for name, each in self._groups.items() if now_ms < each.listed_ms + FORGET_MS

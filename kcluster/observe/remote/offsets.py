@@ -1,6 +1,6 @@
 """The queries about offsets, the lag of followers, rates and open transactions.
 
-Each round requests the visible partitions, and for the next slice of all others. All brokers get
+Each round requests the visible partitions, and the next slice of all others. All brokers get
 their requests for the same partitions at the same time, so that log end offsets can be compared.
 """
 
@@ -141,7 +141,8 @@ def _store_high_watermark(
 
 
 def transactions(state: ClusterState, channel: Channel) -> Operation[None]:
-    """Which producers hold back the last stable offsets of this leader's partitions."""
+    """Find the producers whose transactions hold back the last stable offsets of this leader's
+    partitions."""
     held = [
         each
         for each in state.partitions
@@ -165,7 +166,8 @@ def transactions(state: ClusterState, channel: Channel) -> Operation[None]:
 
 
 def transactional_ids(state: ClusterState, channel: Channel) -> Operation[None]:
-    """Names and ages of the transactions of these producers, if this broker coordinates them."""
+    """Request the transactional ids and start times of the transactions that hold back a last
+    stable offset, if this broker coordinates them."""
     unnamed = {
         each.held_back.producer_id
         for each in state.partitions

@@ -1,6 +1,6 @@
 """Decides which query runs when, and at which broker.
 
-A job is one part of the state at one broker, or at any broker. It runs again some time after it has
+A job is one query at one broker, or at any broker. It runs again some time after it has
 ended, so its rounds never overlap. A connection serves one job at a time: a timeout, which closes
 the connection, then hits no other job. Metadata and offsets use the first connection to a broker,
 and everything that may be slow uses the second. A broker that does not respond gets only the small
@@ -79,7 +79,8 @@ class _Job:
 
 class _Exchange(Exchange):
     def refresh_soon(self, now_ms: int, pause_ms: int = 0) -> None:
-        """Send no Metadata request after a lost connection: `Rounds` decides about each one."""
+        """Send no Metadata request after a lost connection: `PollScheduler` decides about each
+        one."""
 
 
 class Rounds:
@@ -245,7 +246,8 @@ class Rounds:
         for other in self._jobs.values():
             is_away = other.broker is not None and self._broker_for(other) is None
             if is_away or (is_back and other.failures and other.part not in (METADATA, PRESENCE)):
-                # What has failed while a broker was away is requested as soon as that is back.
+                # What has failed while a broker was unreachable is requested as soon as that is
+                # back.
                 other.failures = 0
                 self._want(other)
             elif other.part.name in wanted and other.failures < 2:

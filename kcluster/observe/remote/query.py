@@ -1,6 +1,6 @@
 """How a query sends its requests, and how it fails.
 
-A query is an `Operation` that stores what its responses say. `rounds.py` starts it. Unlike the
+A query is an `Operation` that stores what its responses say. `poller.py` starts it. Unlike the
 operations of `Admin`, it never repeats a request, because the next round does that.
 """
 
@@ -29,7 +29,8 @@ class QueryFailed(Exception):
 
 
 class Refused(QueryFailed):
-    """Repeating the query soon would not help."""
+    """The cluster has refused a query, for example for lack of a permission, so repeating it soon
+    would not help."""
 
 
 class Unsupported(Refused):
@@ -49,10 +50,13 @@ class Channel:
     """Called after each request with the id of the broker, and whether that has responded."""
 
     def send(self, request: Message, entries: int = 0, broker: int | None = None) -> Operation[Any]:
-        """Return the response of `broker`, by default of the channel's own. `entries` is the
-        expected number of partitions or the like in it; each adds 1 ms to the timeout.
+        """Send a request to `broker`, by default the channel's own, and return the response.
+        `entries` is the expected number of partitions or the like in it; each adds 1 ms to the
+        timeout.
 
-        Raises QueryFailed without a response, and Unsupported when the broker lacks the request."""
+        Raises QueryFailed without a response, and QueryUnsupported when the broker lacks the
+        request.
+        """
         broker = self.broker if broker is None else broker
         connection = broker if self.is_quick else second_connection(broker)
         api, timeout_ms = api_of(request).name, self.timeout_ms + entries
@@ -74,7 +78,8 @@ class Channel:
 
 
 def check(code: int, permission: str) -> None:
-    """Raise Refused or QueryFailed for an error code. The request needs `permission`."""
+    """Raise QueryRefused or QueryFailed unless `code` is 0. `permission` names the ACL that the
+    request needs, for the message."""
     if code in DENIALS:
         raise Refused(lacks(permission))
     if code:

@@ -31,7 +31,8 @@ class Partition:
     """When `high_watermark` arrived."""
     records_per_s: float | None = None
     ends: dict[int, tuple[int, int]] = field(default_factory=dict)
-    """Each broker has its log end offset here, with the number of the round that requested it."""
+    """The log end offset of each broker's replica, with the number of the round that requested
+    it."""
     lags: dict[int, int] = field(default_factory=dict)
     sizes: dict[int, int] = field(default_factory=dict)
     elr: list[int] = field(default_factory=list)
@@ -81,7 +82,7 @@ class Broker:
 class ClusterState:
     def __init__(self) -> None:
         self.now_ms = 0
-        """The monotonic time, which `rounds` sets before it continues a query."""
+        """The monotonic time, which `PollScheduler` sets before it continues a query."""
         self.cluster_id: str | None = None
         """The id is None before the first Metadata response."""
         self.brokers: dict[int, Broker] = {}

@@ -27,7 +27,8 @@ HEARD_MS: Final = 5_000
 """A broker that has sent no response for this long gets a request of its own."""
 
 CHANGES_MAX: Final = 2_000
-"""So many partitions get events from one poll. One more event counts the others."""
+"""The largest number of partitions that get events from one poll. One more event counts the
+others."""
 
 
 def _request(names: list[str] | None) -> MetadataRequest:
@@ -122,7 +123,8 @@ def _store_brokers(state: ClusterState, response: MetadataResponse, *, is_first:
 def _store_topic(
     state: ClusterState, name: str, described: MetadataResponseTopic, *, is_first: bool
 ) -> list[tuple[Partition, MetadataResponsePartition]]:
-    """Returns the partitions that have changed, each with its former description."""
+    """Store a topic from a Metadata response. Return the partitions that have changed, each with
+    its previous description."""
     topic, id = state.topics.get(name), described.topic_id
     if topic is not None and any(id) and any(topic.id) and id != topic.id:
         state.note("topic", "TopicDeleted", "deleted, and created again", name)
@@ -192,7 +194,8 @@ def _note_changes(
 
 
 def presence(state: ClusterState, channel: Channel) -> Operation[None]:
-    """Whether a broker responds to this client. A killed one stays listed for about 10 s."""
+    """Check whether a broker responds to this client. A killed broker stays listed in Metadata for
+    about 10 s."""
     id = channel.broker
     broker = state.brokers[id]
     if (
@@ -221,8 +224,9 @@ def presence(state: ClusterState, channel: Channel) -> Operation[None]:
 
 
 def fenced_brokers(state: ClusterState, channel: Channel) -> Operation[None]:
-    """Which of the brokers that Metadata leaves out are registered (KIP-1073, Kafka 4.0). Without
-    a response they count as gone, so an older cluster lacks nothing."""
+    """Find out which of the brokers that Metadata leaves out are registered but fenced (KIP-1073,
+    Kafka 4.0). An older cluster cannot tell; they then count as gone, and nothing is reported as
+    unknown."""
     try:
         response = yield from channel.send(DescribeClusterRequest(include_fenced_brokers=True))
     except Unsupported:

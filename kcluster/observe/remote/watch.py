@@ -27,7 +27,7 @@ from kcluster.observe.watch import Update
 
 LOOK_MS: Final = 1_000
 SOON_MS: Final = 250
-"""`look` returns after the first time, or after the second if there is something new."""
+"""`look` returns after LOOK_MS, or already after SOON_MS if there is something new."""
 
 ROUND_MS_MAX: Final = 60_000
 """`snapshot` returns what it has after this time."""
@@ -36,7 +36,8 @@ VISIBLE_MAX: Final = 500
 
 
 class ExternalWatch:
-    """Only one thread may use it, except for `show`."""
+    """Polls any Kafka cluster for snapshots and events. Only one thread may use it, except for
+    `set_visible_partitions`."""
 
     def __init__(self, target: Target, name: str, *, follows_groups: bool = True) -> None:
         """`name` is what users call the cluster. Without `follows_groups`, there are no events
@@ -53,7 +54,7 @@ class ExternalWatch:
         self._failure: UsageError | None = None
         """Why a broker and this client did not understand or accept each other."""
         self._reported = 0
-        """`Rounds.responses` at the last look or snapshot."""
+        """`PollScheduler.responses` at the last call of `look` or `snapshot`."""
         try:
             self._run(lambda: rounds.state.cluster_id is not None or bool(rounds.outage))
             # After a few more attempts, the transport knows if TLS or authentication is missing.

@@ -45,8 +45,8 @@ LOOKUP_S: Final = 0.1
 
 _DAY: Final = datetime.timedelta(days=1)
 _REMAINING: Final = (DAYS - 1) * _DAY - datetime.timedelta(seconds=1)
-"""The time until a new certificate ends. It begins a day before it is made, and its last second
-counts, too (RFC 5280, section 4.1.2.5)."""
+"""The time until a new certificate expires. It is valid from a day before it is created, and its
+last second counts, too (RFC 5280, section 4.1.2.5)."""
 
 Issued = tuple[x509.Certificate, ec.EllipticCurvePrivateKey]
 """A certificate and its private key."""
@@ -77,7 +77,8 @@ def issue_for_brokers(
 
 
 def _leads_to(name: str, addresses: Sequence[str]) -> bool:
-    """The lookup runs in a thread, because `getaddrinfo` has no timeout."""
+    """Return whether the host name resolves to one of `addresses`. The lookup runs in a thread,
+    because `getaddrinfo` has no timeout."""
     found: list[str] = []
 
     def look_up() -> None:
@@ -106,7 +107,6 @@ def issue_for_client(directory: Path, user: str, path: Path) -> str:
 
 
 def _ca(directory: Path) -> Issued:
-    """The CA of the cluster."""
     with contextlib.suppress(FileNotFoundError):
         own_key = load_pem_private_key((directory / "ca.key").read_bytes(), None)
         assert isinstance(own_key, ec.EllipticCurvePrivateKey)
@@ -153,8 +153,8 @@ def _builder(
     issuer_key: ec.EllipticCurvePrivateKey,
     end: datetime.datetime,
 ) -> x509.CertificateBuilder:
-    """What every certificate has. Python 3.13 refuses those without key identifiers
-    (ssl.VERIFY_X509_STRICT)."""
+    """Return a builder with the fields that every certificate has. Python 3.13 refuses certificates
+    without key identifiers (ssl.VERIFY_X509_STRICT)."""
     return (
         x509.CertificateBuilder()
         .subject_name(subject)

@@ -37,7 +37,7 @@ KINDS: Final = {
     "wrong-host": "a certificate for another host",
     "other-ca": "a certificate of a CA that clients do not know",
 }
-"""What the brokers of a cluster can show. All but the first are for tests of clients."""
+"""The kinds of certificate that brokers can present. All but the first are for tests of clients."""
 
 COMMON_NAMES: Final = (
     "localhost", "127.0.0.1", "::1",
@@ -112,7 +112,7 @@ def addresses_of(cluster: ClusterFile) -> list[str]:
 
 
 def prepare(directory: Path, hosts: Sequence[str], addresses: Sequence[str] = ()) -> None:
-    """Let the brokers of a cluster that starts have a good certificate for these hosts. For
+    """Ensure that the brokers of a starting cluster have a valid certificate for these hosts. For
     `addresses`, see `certificate_authority.issue_for_brokers`.
 
     Nothing happens when they have one, or one of the user's own. Raises UsageError when a

@@ -1,7 +1,7 @@
 """Decides in which directory a cluster runs, and which cluster the files there belong to.
 
-    find_place   name, --dir --> directory              or UsageError with a command that helps
-    adopt        content of cluster.json --> the same, adjusted to this name and directory
+    choose_directory  name, --dir --> directory              or UsageError with a command that helps
+    adopt_cluster     content of cluster.json --> the same, adjusted to this name and directory
 
 A directory may have been renamed, moved or copied since its last start. A moved cluster keeps its
 ports and its cluster id. A copy gets new ones, so that it can run beside the original. Clients use
@@ -64,7 +64,7 @@ def find_place(
 
 
 def check_owner(name: str, directory: Path, stored: ClusterFile) -> None:
-    """Raises UsageError when a cluster with another name is recorded in this directory."""
+    """Raise UsageError if this directory belongs to a cluster with another name."""
     if stored.name != name and is_same_place(locate(stored.name), directory):
         raise UsageError(
             f"{directory} belongs to cluster {stored.name}",

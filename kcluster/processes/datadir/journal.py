@@ -26,7 +26,7 @@ import msgspec
 from kcluster.wire.bus.events import LASTING_TYPES, ClusterEvent, from_line, to_line
 
 FILES = ("events.1.jsonl", "events.jsonl")
-"""The older one first."""
+"""The file names of the journal, the older one first."""
 
 FILE_BYTES = 8 << 20
 
@@ -34,11 +34,13 @@ LASTING_FILES = ("process-events.1.jsonl", "process-events.jsonl")
 LASTING_FILE_BYTES = 1 << 20
 
 TAIL_BYTES = 256 << 10
-"""The end of a file that is searched for the last events. Longer than any line."""
+"""How many bytes at the end of a file are searched for the last events. This is more than any line
+has."""
 
 
 class Journal:
-    """Appends events. Use `read_events` or `last_events` to read them."""
+    """Appends cluster events to the journal files. Use `read_events` or `last_events` to read
+    them."""
 
     def __init__(self, directory: Path, first_id: int, *, file_bytes: int = FILE_BYTES) -> None:
         """`first_id` is the number at which the broker ids of the cluster begin."""
@@ -117,8 +119,8 @@ def last_events(directory: Path, count: int) -> list[ClusterEvent]:
 
 
 def read_events(directory: Path) -> Iterator[ClusterEvent]:
-    """All events in the journal, oldest first. Of the oldest time, it may have only those of
-    LASTING_TYPES: see `first_after_loss`."""
+    """Yield all events in the journal, oldest first. For the oldest period, only the events of
+    LASTING_TYPES may be left: see `first_after_loss`."""
     recent = _read(directory, FILES)
     first = next(recent, None)
     if first is not None:

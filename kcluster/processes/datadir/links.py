@@ -32,8 +32,8 @@ class InUse(UsageError):
 
 
 def record_link(name: str, directory: Path) -> None:
-    """Create the link where that is possible. Raises UsageError when another start has taken the
-    name since `find_place` checked it."""
+    """Create the link from the cluster's name to its directory, if possible. Raises UsageError when
+    another start has taken the name since `choose_directory` checked it."""
     if not has_cluster(locate(name)):
         forget_link(name)
     try:
@@ -84,7 +84,7 @@ def forget_link(name: str) -> None:
 
 
 def _links(name: str) -> list[Path]:
-    """The links of this cluster: none, or one in each of both places."""
+    """Return the links of this cluster that exist in the data home and in its fallback."""
     homes = (data_home(), spare_home())
     return [home / name for home in homes if home is not None and (home / name).is_symlink()]
 

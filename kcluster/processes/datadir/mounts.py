@@ -1,4 +1,4 @@
-"""Tells whether the disk is mounted on which a directory was.
+"""Tells whether the disk that held a directory is still mounted.
 
 When the directory of a cluster is missing, it may have been deleted, or its disk is not mounted. So
 its mount point is stored while it exists. Here, a disk is everything that can be mounted, also a
@@ -26,7 +26,7 @@ Containers do not have this directory."""
 class Disk(msgspec.Struct, frozen=True):
     mount_point: str
     id: str = ""
-    """Empty when the file system has no id or it cannot be found."""
+    """The UUID of the file system. Empty when it has none or it cannot be found."""
 
     @property
     def is_mounted(self) -> bool:

@@ -53,9 +53,10 @@ PASSWORDS: Final = "passwords"
 _NEW, _NEXT, _READY, _OLD = ".new", ".next", ".ready", ".old"
 _NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]{0,63}")
 _OF_FAULTS: Final = (FAILPOINTS_FILE, SYNCED_FILE)
-"""These files belong to the present files of a process, and not to copies."""
+"""The state files of fault injection. They describe the live files of a process, so they are not
+copied."""
 _UNFINISHED: Final = (".tmp", ".cleaned")
-"""Endings of files that are still being written. A starting broker would delete them."""
+"""Extensions of files that are still being written. A starting broker would delete them."""
 
 
 class Snapshot(msgspec.Struct, frozen=True):
@@ -63,7 +64,7 @@ class Snapshot(msgspec.Struct, frozen=True):
 
     name: str
     saved_ms: int
-    """Wall clock time."""
+    """The wall clock time at which the snapshot was saved."""
     brokers: list[BrokerEntry] = msgspec.field(name="seats")
     """The brokers that the cluster had."""
     ended: list[int] = []
@@ -71,7 +72,8 @@ class Snapshot(msgspec.Struct, frozen=True):
     boot_id: str = ""
     """The id of the boot under which the snapshot was saved."""
     like_kafka: str = ""
-    """As in cluster.json. `up --fresh` keeps the snapshots, and may choose another release."""
+    """The Kafka release that the cluster imitated, as in cluster.json. `up --fresh` keeps the
+    snapshots, and may choose another release."""
 
 
 # --- names and lists ----------------------------------------------------------------------
@@ -100,7 +102,7 @@ def list_snapshots(cluster: Path) -> list[Snapshot]:
 
 
 def find_snapshot(cluster: Path, name: str) -> Snapshot:
-    """Raises UsageError when there is no such snapshot."""
+    """Return the snapshot with this name. Raises UsageError when there is none."""
     snapshots = list_snapshots(cluster)
     for snapshot in snapshots:
         if snapshot.name == name:
@@ -123,7 +125,7 @@ def size_bytes(cluster: Path, snapshot: Snapshot) -> int:
 
 
 def delete_snapshot(cluster: Path, name: str) -> None:
-    """Raises UsageError when there is no such snapshot."""
+    """Delete the snapshot with this name. Raises UsageError when there is none."""
     find_snapshot(cluster, name)
     _discard(cluster, cluster / SNAPSHOTS / name)
     delete_old(cluster)
@@ -133,7 +135,7 @@ def delete_snapshot(cluster: Path, name: str) -> None:
 
 
 def copy_cluster(cluster: Path, names: Sequence[str], trusted: Sequence[str]) -> Path:
-    """Copy these data directories while their processes stand still. Returns a directory for
+    """Copy these data directories while their processes are paused. Returns a directory for
     `complete`. Raises OSError, and leaves nothing behind then.
 
     `trusted` names the brokers that have checked their logs at their start. After a restore they
@@ -155,7 +157,8 @@ def copy_cluster(cluster: Path, names: Sequence[str], trusted: Sequence[str]) ->
 
 
 def complete(copied: Path, snapshot: Snapshot) -> None:
-    """Give a copied cluster its name. Raises OSError."""
+    """Turn the result of `copy_cluster` into a snapshot: write snapshot.json, and rename the
+    directory. Raises OSError."""
     try:
         replace_file(copied / "snapshot.json", msgspec.json.encode(snapshot), durable=True)
         copied.rename(copied.with_name(snapshot.name))
@@ -201,7 +204,7 @@ def _copy_one(source: str, target: str, is_changed: bool) -> None:
 
 
 def _copy_passwords(source: Path, target: Path) -> None:
-    """Copy the passwords of users, if there are any, for the owner's eyes only."""
+    """Copy the passwords of users, if there are any, so that only the owner can read them."""
     if source.is_dir():
         target.mkdir(0o700, parents=True)
         for path in source.iterdir():
@@ -242,8 +245,9 @@ def prepare(cluster: Path, snapshot: Snapshot, boot_id: str) -> None:
 
 
 def _renew_boot_id(path: Path, saved_under: str, boot_id: str) -> None:
-    """The snapshot has survived all reboots since it was saved, so they do not count as a power
-    failure (`shutdown_marker.restart_kind`)."""
+    """Replace the boot id under which the snapshot was saved by the current one. The snapshot has
+    survived all reboots since then, so they do not count as a power failure
+    (`shutdown_marker.restart_kind`)."""
     with contextlib.suppress(FileNotFoundError):
         text = path.read_text()
         if text.startswith(saved_under):
@@ -298,7 +302,8 @@ def tidy(cluster: Path) -> None:
 
 
 def delete_old(cluster: Path) -> None:
-    """Delete data that a restore has replaced. This may take long, so it is no part of it."""
+    """Delete data that a restore has replaced. This may take long, so it is a separate step after
+    the restore."""
     _delete(cluster / SNAPSHOTS / _OLD)
 
 

@@ -3,8 +3,8 @@
     /tmp/kcluster-<name>-<8 letters>        by default
     /dev/shm/kcluster-<name>-<8 letters>    in memory, where that has enough room and is safe
 
-A supervisor deletes the directory at its end. It holds a lock in the directory as long as it runs,
-so a directory without a lock has been left over.
+A supervisor deletes the directory when it exits. It holds a lock in the directory as long as it
+runs, so a directory without a lock has been left over.
 """
 
 from __future__ import annotations
@@ -34,10 +34,10 @@ SESSIONS: Final = "/run/systemd/seats"
 """This directory exists while systemd-logind runs, see `logind_running` in its source."""
 
 PERSON_MIN: Final = 1000
-"""The smallest user id of a person. Smaller ones belong to the system."""
+"""The smallest user id of a regular user. Smaller ones belong to the system."""
 
 PAUSES_S: Final = (0.01, 0.02, 0.04, 0.08, 0.16)
-"""The pauses after failed attempts of a removal."""
+"""The backoff times between attempts to remove a directory."""
 
 UNLOCKED_S: Final = 60
 """An empty directory is left over when it is older than this. A supervisor creates the lock file at
@@ -66,7 +66,7 @@ def _has_room() -> bool:
 
 
 def remove_left_over_data() -> None:
-    """Remove the directories of this user's ephemeral clusters whose supervisors have ended."""
+    """Remove the directories of this user's ephemeral clusters whose supervisors have exited."""
     for base in ephemeral_bases():
         with contextlib.suppress(OSError), os.scandir(base) as entries:
             for entry in entries:

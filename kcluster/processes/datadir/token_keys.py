@@ -14,7 +14,8 @@ SIZE_MAX = 1 << 20
 
 
 class TokenKeys:
-    """Reads the file again when it has changed, so that keys can be replaced."""
+    """The keys that verify OAUTHBEARER tokens, read from a JWKS file. The file is read again when
+    it has changed, so that keys can be replaced."""
 
     def __init__(self, url: str, warn: Callable[[str], None]) -> None:
         """`url` is empty when there is no file. `warn` gets lines for the log. Raises UsageError

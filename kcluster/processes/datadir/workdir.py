@@ -65,16 +65,16 @@ INCARNATION_BLOCK = 100
 process do not need an fsync."""
 
 SERVERS_END_S = 5
-"""How long servers may take to end after their supervisor was killed."""
+"""How long servers may take to exit after their supervisor was killed."""
 
 REGISTRY_END_S = 0.5
-"""How much later than the servers the schema registry may end."""
+"""How much later than the servers the schema registry may exit."""
 
 
 class Workdir:
     """A cluster directory that this process has locked. Create it with `claim`.
 
-    claim --> (set up `cluster`) --> settle --> release | withdraw | purge
+    claim --> (set up `cluster`) --> commit_start --> release | roll_back_start | purge
       |                                |
       '---- start refused: abandon <---'
     """
@@ -104,7 +104,7 @@ class Workdir:
         self.registry_port = RegistryPort()
         self._next_incarnation = cluster.incarnations_reserved
 
-    # --- taking and leaving ---------------------------------------------------------------
+    # --- locking and unlock ---------------------------------------------------------------
 
     @classmethod
     def claim(
@@ -157,8 +157,8 @@ class Workdir:
             self._next_incarnation = cluster.incarnations_reserved
 
     def _await_servers(self, stored: ClusterFile) -> None:
-        """Wait until the servers of a killed supervisor have ended. The kernel kills them, but that
-        takes a moment, in which they still use their data and their ports."""
+        """Wait until the servers of a killed supervisor have exited. The kernel kills them, but
+        that takes a moment, in which they still use their data and their ports."""
         deadline = time.monotonic() + SERVERS_END_S
         for id in (COORDINATOR, *(broker.id for broker in stored.brokers)):
             data_dir = self.data_dir(id)
@@ -217,13 +217,13 @@ class Workdir:
         return stored is not None and stored.sockets == self.cluster.sockets
 
     def release(self) -> None:
-        """Call this when all processes have ended. Removes the addresses from cluster.json and
-        unlocks the directory."""
+        """Remove the addresses from cluster.json and unlock the directory. Call this when all
+        processes have exited."""
         self._end(self.cluster)
 
     def withdraw(self) -> None:
-        """Call this when the start has failed and all processes have ended. Restores the previous
-        settings, or deletes a new cluster unless a client has created topics in it."""
+        """Restore the previous settings, or delete a new cluster unless a client has created topics
+        in it. Call this when the start has failed and all processes have exited."""
         if self._is_new and not self._has_topics():
             self.abandon()
             return
@@ -251,8 +251,8 @@ class Workdir:
         self._unlock()
 
     def abandon(self) -> None:
-        """Call this when no process was started. Unlocks the directory and leaves its data
-        unchanged."""
+        """Unlock the directory and leave its data unchanged. Call this when no process was
+        started."""
         self._close_sockets()
         # Another directory may have this path by now, for example because a disk was mounted there.
         if self._is_new and self.is_in_place():
@@ -300,8 +300,8 @@ class Workdir:
         replace_file(self.directory / "cluster.json", data, durable=durable)
 
     def next_incarnation(self) -> int:
-        """A number that is higher than all earlier ones in this directory, also after a power
-        failure."""
+        """Return an incarnation number for a starting process that is higher than all earlier ones
+        in this directory, also after a power failure."""
         incarnation = self._next_incarnation = self._next_incarnation + 1
         if incarnation >= self.cluster.incarnations_reserved:
             self.cluster.incarnations_reserved = incarnation + INCARNATION_BLOCK
@@ -362,8 +362,8 @@ class Workdir:
         return self.directory / "logs" / f"{process_name(process_id)}.log"
 
     def control_endpoint(self) -> str:
-        """A unix socket also with `--transport tcp`, because the mode of its directory decides who
-        may send commands."""
+        """Return the address on which the supervisor receives commands. It is a unix socket even
+        with `--transport tcp`, because the mode of its directory decides who may send commands."""
         return f"ipc://{self.cluster.sockets}/control"
 
     def endpoint(self, process_id: int, incarnation: int) -> str:

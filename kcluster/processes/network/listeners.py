@@ -90,8 +90,8 @@ def _placed(cluster: ClusterFile) -> list[OtherListener]:
 
 
 def forget_places(cluster: ClusterFile) -> None:
-    """Let the other listeners keep their ports when the first listener of each broker gets another
-    one. Call this before that, and `place_others` after it."""
+    """Detach the ports of the other listeners from those of the first listener, so that they stay
+    when the first listener moves. Call this before the move, and `map_listener_ports` after it."""
     for other in cluster.listeners:
         other.first_port = 0
 
@@ -139,7 +139,7 @@ def _elsewhere(other: OtherListener, ports: Sequence[int]) -> str:
 
 def checked_listeners(up: Up) -> Up:
     """The request with `host`, `advertise` and `listen` as cluster.json stores them. Raises
-    UsageError when one is not valid. An empty text in `listen` stands for no listener."""
+    UsageError when one is not valid. An empty string in `listen` stands for no listener."""
     return msgspec.structs.replace(
         up,
         host=None if up.host is None else ",".join(split_hosts(up.host)),
@@ -268,7 +268,8 @@ def notes(cluster: ClusterFile) -> list[str]:
 
 
 def _warnings(cluster: ClusterFile, who: str) -> list[str]:
-    """What `who` can do, which is everyone that can connect from other machines or containers."""
+    """Return warnings about missing authentication or encryption. `who` describes the machines and
+    containers that can connect."""
     security = cluster.security
     if not security.mechanisms:
         # Brokers ask for certificates only where there is no other authentication.

@@ -43,7 +43,7 @@ class KeptPorts:
             self._kept.pop(port).close()
 
     def close(self) -> None:
-        """Give up all ports."""
+        """Release all ports."""
         for port in list(self._kept):
             self.give_up(port)
 

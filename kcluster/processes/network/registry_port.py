@@ -46,7 +46,7 @@ class RegistryPort:
         raise UsageError(f"no free port above {FIRST_PORT}", "the schema registry needs one")
 
     def _take(self, cluster: ClusterFile, port: int) -> str | None:
-        """Returns why the port cannot be used, or None when it is the cluster's now."""
+        """Reserve the port and listen on it. Returns why it cannot be used, or None on success."""
         if not self._kept_ports.keep(port):
             return "belongs to another cluster or to a broker"
         if is_free(cluster, port):

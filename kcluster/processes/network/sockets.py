@@ -5,7 +5,7 @@ but in a directory with a short path and mode 0700 below the temporary directory
 its path.
 
 The supervisor locks the directory (flock(2)) as long as it runs. When another process gets the
-lock, the supervisor has ended, and the directory may be removed. systemd-tmpfiles does not delete
+lock, the supervisor has exited, and the directory may be removed. systemd-tmpfiles does not delete
 locked directories (https://systemd.io/TEMPORARY_DIRECTORIES/). When another program has deleted the
 directory, `restore` creates it again.
 """
@@ -78,7 +78,7 @@ def make_sockets() -> SocketDirectory:
 
 
 def remove_abandoned() -> None:
-    """Remove the directories of this user's supervisors that have ended."""
+    """Remove the socket directories of this user's supervisors that have exited."""
     for path in _directories(PREFIX):
         with contextlib.suppress(OSError):
             lock_fd = platform.lock_directory(path)

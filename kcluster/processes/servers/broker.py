@@ -122,12 +122,13 @@ def _use_tls(server: KafkaServer, arguments: ServerArguments, settings: Settings
 
 
 def limit(value: int) -> int:
-    """Converts a setting of Kafka, where a negative number means no limit."""
+    """Convert a Kafka setting in which a negative number means no limit."""
     return value if value >= 0 else LONG_MAX
 
 
 def identity(arguments: ServerArguments) -> dict[str, str]:
-    """The value of `Settings.identity`: settings that follow from the arguments."""
+    """Return the broker settings that follow from the process arguments, such as `node.id` and
+    `listeners`, for `Settings.identity`."""
     protocol = arguments.security.protocol
     listeners = [f"{protocol}://{address_text(bind.host, bind.port)}" for bind in arguments.binds]
     return {

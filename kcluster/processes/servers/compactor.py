@@ -46,7 +46,8 @@ def run(arguments: ServerArguments) -> int:
 
 
 def _synced(event: Synced) -> None:
-    """`RealDisk` calls this directly, because this process has no event loop."""
+    """Raise DiskError if a sync has failed. `RealDisk` calls this directly, because this process
+    has no event loop."""
     if event.errno:
         raise DiskError(event.errno, event.path, "sync")
 

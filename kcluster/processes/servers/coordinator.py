@@ -34,10 +34,12 @@ def run(arguments: ServerArguments) -> int:
 
 
 def unnoticed_ms(settings: Settings) -> int:
-    """How long the coordinator may stand still before it gives all brokers a full session.
+    """Return how long the controller may be stalled before it restarts the session timeouts of all
+    brokers.
 
-    The whole machine may have stood still, and the brokers with it. The last heartbeat of a broker
-    may have been a third of a session before that, and the next one needs some time to arrive."""
+    The whole machine may have been suspended, and the brokers with it. The last heartbeat of a
+    broker may have been a third of a session before that, and the next one needs some time to
+    arrive."""
     return settings.int("broker.session.timeout.ms") // 3
 
 

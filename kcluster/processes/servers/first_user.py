@@ -21,8 +21,8 @@ from kcluster.supervisor_client.passwords import (
 
 
 def missing(image: ClusterImage, security_dir: Path) -> list[Record]:
-    """The records that make `admin`; none when the cluster has this user. The password is the one
-    in its file, or a new one, which is written there."""
+    """Return the metadata records that create the user `admin`, or none if the cluster has this
+    user. The password is the one in its file, or a new one, which is written there."""
     if ADMIN in image.credentials:
         return []
     from kcluster.core.sasl.scram import ITERATIONS, SALT_BYTES, credential_of, salted_password  # noqa: PLC0415 - only at the first start

@@ -21,7 +21,7 @@ REPORT_S = 0.25
 
 
 class RecoveryProgress(msgspec.Struct, eq=False, dict=True):
-    """The progress of one start."""
+    """Estimates how far log recovery is from the positions of its disk reads, and reports that."""
 
     _directory: Path
     _report: Callable[[int, int], None]

@@ -65,7 +65,8 @@ def run(arguments: ServerArguments) -> int:
 
 
 def _end_with(supervisor: socket.socket) -> None:
-    """End this process when the supervisor has ended, also where the kernel does not do that."""
+    """Exit when the supervisor has exited, also on systems where the kernel does not enforce
+    that."""
     try:
         supervisor.recv(1)
     finally:

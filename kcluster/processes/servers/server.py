@@ -1,8 +1,8 @@
 """The common part of all server processes, from their fork or exec to their exit.
 
-    enter           sets up session, signals and file limits; the process ends with the supervisor
+    set_up_process  sets up session, signals and file limits; the process exits with the supervisor
     ServerRuntime   locks the data directory, opens the bus, and runs the core until it has stopped
-    leave           runs both, and turns errors into an exit code
+    run_server      runs both, and turns errors into an exit code
 
 The supervisor passes all arguments as one `ServerArguments`. The process then reports the address
 of its inbox (`Bound`), that it is ready (`Ready`), and why it cannot go on (`Failed`).
@@ -79,9 +79,10 @@ class ServerArguments(msgspec.Struct, frozen=True):
     security_dir: str = ""
     """The directory with the certificates and keys of the cluster."""
     follows_silent_end: bool = False
-    """Whether an earlier incarnation has ended silently, so that its session may still last."""
+    """Whether an earlier incarnation died without the controller being told, so that its session
+    may not have expired yet."""
     parent: int = 0
-    """The pid of the parent process. The server ends when that has ended."""
+    """The pid of the parent process. The server exits when its parent does."""
     is_portable: bool = False
     """Whether to use the fall-backs for systems other than Linux: there, and in tests."""
 
@@ -99,7 +100,7 @@ def enter(arguments: ServerArguments) -> None:
 
 
 class StoppingCore(Core, Protocol):
-    """A state machine that says when its process may end."""
+    """A state machine that says when its process may exit."""
 
     @property
     def has_stopped(self) -> bool: ...
@@ -160,7 +161,7 @@ class ServerRuntime:
         stood_still_ms: int,
     ) -> int:
         """Run the core until it has stopped, close the files and sockets, and return the exit code.
-        A failure of the core ends the process at once."""
+        A failure of the core exits the process at once."""
         arguments = self.arguments
         self.send_to_supervisor(Bound(arguments.id, arguments.incarnation, self.endpoint))
 
@@ -209,7 +210,7 @@ class ServerRuntime:
         self.post(Received(SUPERVISOR, self.arguments.supervisor.incarnation, Stop(True)))
 
     def _bug(self, error: BaseException) -> None:
-        """An unexpected error: report it and exit at once. Acknowledged records are on disk
+        """Report an unexpected error and exit at once. Acknowledged records are on disk
         already, and nothing that the failed turn has computed may be sent."""
         is_refused = isinstance(error, UsageError)
         reason = str(error) if is_refused else f"{type(error).__name__}: {error}"
@@ -228,7 +229,8 @@ class ServerRuntime:
 
 
 def leave(run: Callable[[ServerArguments], int], arguments: ServerArguments) -> int:
-    """Run a server from `enter` on, and return its exit code. Errors are written to its log."""
+    """Set up the process, run the server, and return its exit code. Errors are written to its
+    log."""
     try:
         enter(arguments)
         return run(arguments)
@@ -256,7 +258,7 @@ def has_faulty_disks(options: Mapping[str, str]) -> bool:
 
 
 def _disk_type(arguments: ServerArguments) -> type[RealDisk]:
-    """`FaultyDisk`, unless the cluster has `fault.injection.enable=false`."""
+    """Return `FaultyDisk`, or `RealDisk` if the cluster has `fault.injection.enable=false`."""
     if has_faulty_disks(arguments.options):
         return FaultyDisk
     # This process will not keep the file, so a later one must not use it.

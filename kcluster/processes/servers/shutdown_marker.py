@@ -21,7 +21,8 @@ _LOSSY = "\nlossy"
 
 
 def restart_kind(directory: Path, boot_id: str) -> str:
-    """Returns clean, crash or lossy. Call it once at each start, while the directory is locked. The
+    """Return how the broker last stopped: "clean", "crash" (only the process died) or "lossy"
+    (unsynced data may be lost). Call it once at each start, while the directory is locked. The
     broker removes the marker before it writes anything else.
 
     The result stays lossy at further starts until `record_reported` is called. Otherwise a broker
@@ -52,5 +53,6 @@ def distrust(directory: Path) -> None:
 
 
 def record_reported(directory: Path, boot_id: str) -> None:
-    """Call this when the controller has recorded that the broker's restart was lossy."""
+    """Stop treating further starts as lossy. Call this when the controller has recorded that the
+    broker's restart was lossy."""
     replace_file(directory / BOOT_ID_FILE, boot_id.encode(), durable=True)

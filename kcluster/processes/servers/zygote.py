@@ -6,8 +6,8 @@ On Linux, the kernel makes the supervisor the parent of each server:
         ^                                  exits at once        |
         '-------- the supervisor is a subreaper (prctl(2)) -----'
 
-So the supervisor receives the server's exit status, and the kernel ends the server when the
-supervisor ends. Other systems can do neither. There the zygote stays the parent, and is the guard
+So the supervisor receives the server's exit status, and the kernel kills the server when the
+supervisor exits. Other systems can do neither. There the zygote stays the parent, and is the guard
 of the servers:
 
     supervisor --fork--> zygote --fork, or a new interpreter--> server
@@ -65,11 +65,11 @@ class Start(msgspec.Struct, frozen=True, tag=True):
     """The name of the module."""
     arguments: ServerArguments
     may_fork: bool = True
-    """Otherwise the guard starts a new interpreter."""
+    """Whether the server may be forked. Otherwise the guard starts a new interpreter."""
 
 
 class Speak(msgspec.Struct, frozen=True, tag=True):
-    """Sets the file to which the zygote writes its own errors."""
+    """A request that sets the log file to which the zygote writes its own errors."""
 
     log_path: str
 
@@ -82,7 +82,8 @@ class Started(msgspec.Struct, frozen=True, tag=True):
 
 
 class Ended(msgspec.Struct, frozen=True, tag=True):
-    """A child of the guard has ended, with this `status` of waitpid(2)."""
+    """A notification that a server, which is a child of the zygote, has exited with this `status`
+    of waitpid(2)."""
 
     pid: int
     status: int
@@ -151,17 +152,17 @@ def respond(channel: socket.socket, message: Started | Ended) -> None:
 
 
 class OrphanedChildren:
-    """Servers on Linux: they become children of the supervisor."""
+    """Forks servers on Linux, where the kernel makes them children of the supervisor."""
 
     def __init__(self, supervisor: int) -> None:
         self._supervisor = supervisor
 
     def await_request(self, channel: socket.socket) -> None:
-        """Nothing else is to be done, so the next read may wait."""
+        """Return at once: there are no children to monitor, so the next read may block."""
 
     def start(self, start: Start) -> int:
-        """The process in the middle exits at once, so that the kernel gives the server a new
-        parent."""
+        """Start a server with a double fork, and return its pid. The process in the middle exits at
+        once, so that the kernel gives the server a new parent."""
         reader, writer = os.pipe()
         middle = os.fork()
         if middle == 0:
@@ -187,11 +188,12 @@ class OrphanedChildren:
             time.sleep(REPARENT_POLL_S)
 
     def close(self) -> None:
-        """The kernel ends the servers with the supervisor."""
+        """Do nothing, because the kernel kills the servers when the supervisor exits."""
 
 
 class GuardedChildren:
-    """Servers on other systems: the zygote reports their ends, and kills them at its own end."""
+    """Starts servers on systems other than Linux. The zygote stays their parent, reports their
+    exits, and kills them when it exits itself."""
 
     def __init__(self, channel: socket.socket) -> None:
         self._channel = channel
@@ -203,7 +205,7 @@ class GuardedChildren:
         signal.signal(signal.SIGCHLD, lambda *_: None)
 
     def await_request(self, channel: socket.socket) -> None:
-        """Report the ends of children until a request arrives."""
+        """Report the exits of children until a request arrives."""
         both = [channel.fileno(), self._signals]
         while channel.fileno() not in select.select(both, [], [])[0]:
             os.read(self._signals, READ_BYTES)

@@ -24,7 +24,7 @@ MOST_MS: Final = 100 * 365 * 86_400_000
 """How far the clock can be ahead: 100 years. Many clients cannot represent much later times."""
 
 RETRY_MS: Final = 200
-"""When a message may be lost, it is sent again."""
+"""The interval at which `MoveClock` is sent again, because it may be lost."""
 
 
 ALIVE: Final = ("starting", "running")
@@ -41,7 +41,8 @@ class ClockCommands:
         self._number = 0
 
     async def advance(self, command: c.AdvanceClock) -> c.ClockAdvanced:
-        """Raises UsageError when the clock cannot be moved."""
+        """Move the cluster's clock forward, first on the controller and then on the brokers. Raises
+        UsageError when the clock cannot be moved."""
         supervisor = self._supervisor
         name = supervisor.workdir.cluster.name
         coordinator = supervisor.processes[COORDINATOR]
@@ -83,7 +84,7 @@ class ClockCommands:
     async def _send_until_confirmed(
         self, ids: list[int], ahead_ms: int, deadline: int
     ) -> list[int]:
-        """Send `MoveClock` to these processes until all have responded. Brokers that end meanwhile
+        """Send `MoveClock` to these processes until all have responded. Brokers that exit meanwhile
         do not count. Returns the ids of those that have not responded in time."""
         supervisor = self._supervisor
         self._number += 1

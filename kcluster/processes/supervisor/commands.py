@@ -32,7 +32,7 @@ from kcluster.wire.bus.faults import DiskFault, LinkFault
 from kcluster.world import process_table
 
 DEADLY = (signal.SIGKILL, signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGABRT)
-"""Signals after which a server process ends."""
+"""Signals after which a server process exits."""
 
 EVENTS_KEPT = 10_000
 """The number of events in memory, for followers that start late or have missed some. Older events
@@ -61,7 +61,8 @@ class Commands:
         self.on_events(events)
 
     async def carry_out(self, command: c.Command) -> c.Response:
-        """The method of a command refuses it by raising UsageError."""
+        """Run a command and return its response. A UsageError or a failed start becomes a `Refused`
+        response."""
         try:
             return await self._carry_out(command)
         except UsageError as error:
@@ -264,7 +265,7 @@ class Commands:
     async def _await_ends(
         self, processes: Sequence[ServerProcess], deadline: int | None
     ) -> list[int]:
-        """Wait for the ends that commands have requested, and return the ids of the processes that
+        """Wait for the exits that commands have requested, and return the ids of the processes that
         are late. A process that another command has started again is not waited for."""
         waiting = self._supervisor.waiting
         return await waiting.wait_for_all(processes, lambda each: not each.is_ending, deadline)
@@ -356,7 +357,8 @@ class Commands:
         return c.Done(ids, faults=[each.shown for each in healed])
 
     async def _fault_over(self, number: int) -> None:
-        """The time of a fault is over. A broker that does not start again reports that itself."""
+        """Heal a fault whose duration has passed. Errors are ignored, because a broker that does
+        not start again reports that itself."""
         with contextlib.suppress(StartFailed, UsageError):
             await self._heal(c.Heal([number]), "its time is over")
 
@@ -425,8 +427,9 @@ class Commands:
             )
 
     def _not_started(self, failed: StartFailed) -> c.Refused:
-        """A broker has to register with the coordinator before it is ready. So a coordinator that
-        does not run, or a fault of the broker, is named as the reason."""
+        """Return the response for a process that did not start. A broker has to register with the
+        coordinator before it is ready. So a coordinator that does not run, or a fault of the
+        broker, is named as the reason."""
         supervisor, process = self._supervisor, failed.process
         coordinator = supervisor.processes[COORDINATOR]
         what = f"{process_names([process.id])} did not start"

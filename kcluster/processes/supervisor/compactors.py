@@ -56,7 +56,8 @@ class Compactors(msgspec.Struct, eq=False):
     """By broker id: the (incarnation, job number, status) of the last one that ended."""
 
     def request(self, id: int, incarnation: int, number: int) -> None:
-        """A broker requests the job. It repeats the request until it receives the outcome."""
+        """Queue the compaction job of a broker. The broker repeats its request until it receives
+        the outcome, so the outcome of a finished job is sent again."""
         last = self._last.get(id)
         if last is not None and last[:2] == (incarnation, number):
             self.on_end(id, *last)
@@ -71,7 +72,7 @@ class Compactors(msgspec.Struct, eq=False):
             self.on_begin(id)
 
     async def fork(self, id: int, arguments: ServerArguments) -> None:
-        """Start the process, after `begin` was called for this broker."""
+        """Start the compactor process, after `on_begin` was called for this broker."""
         compactor = self._running[id]
         try:
             compactor.pid = await self.spawner.spawn(
@@ -85,7 +86,7 @@ class Compactors(msgspec.Struct, eq=False):
             self._kill(compactor)
 
     def kill(self, id: int) -> None:
-        """The broker has ended, so its compactor must end, too."""
+        """Cancel or kill the compactor of a broker that has exited."""
         self._queue.pop(id, None)
         compactor = self._running.get(id)
         if compactor is not None:

@@ -131,6 +131,7 @@ class ControlServer:
             self._watch_handle = self._loop.call_later(interval_s, self._watch_due)
 
     def _watch_due(self) -> None:
+        """Send the state of the processes to all watchers, and schedule the next update."""
         self._watch_handle = None
         self._send_description()
         if self._watchers:
@@ -142,7 +143,8 @@ class ControlServer:
             self._send_all(self._watchers, self._commands.describe())
 
     def _send_all(self, followers: dict[bytes, _Follower], response: c.Response) -> None:
-        """Send `response` to all whose leases have not ended, and remove the others."""
+        """Send `response` to all subscribers whose leases have not expired, and remove the
+        others."""
         if not followers:
             return
         now_s = self._loop.time()

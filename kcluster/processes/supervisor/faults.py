@@ -1,6 +1,6 @@
 """The active faults of a cluster, which the supervisor keeps.
 
-    SetFault --> Faults --SetFaults--> each process that has to carry out a part, and its successors
+    SetFault --> FaultRegistry --SetFaults--> each affected process, also after its restart
                     |--> events: FaultSet, FaultHealed, FaultEnded
                     '--> Heal, when the time of a fault is over
 
@@ -119,7 +119,8 @@ class Faults(msgspec.Struct, eq=False):
         return self.end(list(self._active), event, how)
 
     def struck(self, news: FaultStruck) -> None:
-        """Count requests that have met a fault, also after its end. End it after the last one."""
+        """Count the requests that a fault has hit, even if the fault has ended. End a fault that
+        has hit as many requests as it should."""
         known = self._active.get(news.number) or self._ended.get(news.number)
         if known is None or not isinstance(known.fault, RequestFault):
             return
@@ -132,7 +133,8 @@ class Faults(msgspec.Struct, eq=False):
             self.end([news.number], "FaultEnded", "ended, because no more requests were to fail")
 
     def describe(self, number: int) -> Done:
-        """Raises NotFound for a fault that has not begun, or that has ended long ago."""
+        """Return the state of an active or recently ended fault. Raises NotFound for a fault that
+        has not begun, or that ended long ago."""
         known = self._active.get(number) or self._ended.get(number)
         if known is None:
             raise NotFound(f"there is no fault {number}", "", "kcluster fault ls")

@@ -1,4 +1,4 @@
-"""Simulates a power failure on the files of a server process that has ended.
+"""Simulates a power failure on the files of a server process that has exited.
 
 Everything that was synced stays. Of everything else, any part may be lost or damaged, page by page.
 The next process finds out from the boot id that this has happened (`shutdown_marker`). The sizes
@@ -23,7 +23,7 @@ LOST_BYTES_MAX: Final = 16 << 20
 
 
 def lose_power(data_dir: Path, random: Random) -> list[str]:
-    """Change the files of an ended process as a power failure may. Returns a line for each loss."""
+    """Change the files of a dead process as a power failure may. Returns a line for each loss."""
     # First, because the next process must not trust files that were changed in part.
     (data_dir / BOOT_ID_FILE).write_text("of a machine that lost power")
     synced_sizes = SyncedSizes(data_dir)

@@ -1,12 +1,13 @@
-"""Starts, watches, restarts and ends the process of the schema registry, for the supervisor.
+"""Starts, watches, restarts and stops the process of the schema registry, for the supervisor.
 
 The registry is not on the bus. It connects to a unix socket that the supervisor opens for it:
 
     supervisor  --- the listening sockets ------>  registry
                 <-- one byte, when it serves ----
 
-The registry ends when that connection ends. It starts at the same time as the brokers, because it
-needs them only for requests. All its state is in `_schemas`, so it is always ended with SIGKILL.
+The registry exits when that connection closes. It starts at the same time as the brokers, because
+it needs them only for requests. All its state is in `_schemas`, so it is always stopped with
+SIGKILL.
 """
 
 from __future__ import annotations
@@ -79,7 +80,7 @@ class RegistryProcess:
             self._launch()
 
     async def kill(self) -> None:
-        """End the registry until the next `start`."""
+        """Kill the registry, and do not restart it until the next `start`."""
         self._cancel_restart()
         while self.process.is_active:
             self.process.commanded_end = "stopped"
@@ -96,7 +97,7 @@ class RegistryProcess:
         self._supervisor.spawn(self._run())
 
     async def _run(self) -> None:
-        """One process, from its start to its end."""
+        """Start one registry process, and wait until it exits."""
         process, workdir = self.process, self._workdir
         workdir.restore_sockets()
         path = str(Path(workdir.cluster.sockets, f"{REGISTRY}-{process.incarnation}"))

@@ -1,4 +1,4 @@
-"""The state of each server process, and the decision whether it is restarted when it has ended.
+"""The state of each server process, and the decision whether it is restarted when it has exited.
 
       stopped --launch--> starting --Ready--> running <--pause/resume--> paused
                              |                   |                          |
@@ -60,7 +60,8 @@ class ServerProcess(msgspec.Struct):
     """Whether the other processes are not told when this incarnation ends without a clean
     shutdown."""
     silent_end_ms: int = 0
-    """Monotonic time of the first silent end since an incarnation was last ready; 0 for none."""
+    """The monotonic time of the first exit that the other processes were not told about, since an
+    incarnation was last ready; 0 for none."""
     recovered: tuple[int, int] | None = None
     """(bytes recovered, total bytes) while the broker recovers its logs."""
     moved_ms: int = 0
@@ -97,7 +98,7 @@ class ServerProcess(msgspec.Struct):
 
     @property
     def is_ending(self) -> bool:
-        """Whether a command has stopped or killed the process, and it has not ended yet."""
+        """Whether a command has stopped or killed the process, and it has not exited yet."""
         return self.is_active and bool(self.commanded_end)
 
     def launched(self, incarnation: int, now_ms: int, wall_ms: int) -> None:
@@ -118,9 +119,9 @@ class ServerProcess(msgspec.Struct):
         self.since_ms = wall_ms
 
     def process_ended(self, status: int, policy: str, now_ms: int, wall_ms: int) -> int | None:
-        """The process has ended with this `status` of waitpid(2). Returns the time in ms until its
-        restart, or None when it is not to be restarted. In state "starting" it is to be started at
-        once."""
+        """Record that the process has exited with this `status` of waitpid(2). Returns the time in
+        ms until its restart, or None when it is not to be restarted. In state "starting" it is to
+        be started at once."""
         self.pid = 0
         self.endpoint = ""
         self.last_end = end_text(status)
@@ -154,7 +155,8 @@ class ServerProcess(msgspec.Struct):
         return delay_ms
 
     def stalled(self, patience_ms: int) -> str:
-        """Why the supervisor does not wait for its start any longer."""
+        """Return the reason to report when the supervisor stops waiting for this process to
+        start."""
         if self.recovered is None:
             return "it was not ready in time"
         done, total = self.recovered
@@ -172,7 +174,7 @@ class ServerProcess(msgspec.Struct):
 
 
 def has_crashed(status: int) -> bool:
-    """Whether the process was ended by a signal that shows a fault in its own code."""
+    """Whether the process was killed by a signal that indicates a bug in its own code."""
     return status >= 0 and os.WIFSIGNALED(status) and os.WTERMSIG(status) in CRASHES
 
 

@@ -1,11 +1,11 @@
 """Saves the state of a running cluster, and restores it.
 
-    save      all server processes stand still (SIGSTOP) while their files are linked and copied
+    save      all server processes are paused (SIGSTOP) while their files are linked and copied
     restore   all are killed, their directories are replaced, and they start again
 
 Everything that was acknowledged was written to the files of all in-sync replicas before. So a
 snapshot has the state after a crash of all processes at one moment, and brokers recover from it in
-the same way. A process that stands still for less than a session timeout has no effect on clients.
+the same way. A process that is paused for less than a session timeout has no effect on clients.
 """
 
 from __future__ import annotations
@@ -45,8 +45,8 @@ class Snapshots:
         self._seals = 0
 
     async def carry_out(self, command: c.SaveSnapshot | c.RestoreSnapshot) -> c.Done:
-        """Raises UsageError when the command is refused, and StartFailed when a process does not
-        start after a restore."""
+        """Save or restore a snapshot. Raises UsageError when the command is refused, and
+        StartFailed when a process does not start after a restore."""
         async with self._lock:
             if isinstance(command, c.SaveSnapshot):
                 await self._save(command.name, now_ms() + command.timeout_ms)
@@ -121,8 +121,8 @@ class Snapshots:
 
     @contextlib.contextmanager
     def _standing_still(self) -> Iterator[None]:
-        """Stop all server processes meanwhile. The supervisor's event loop waits, too, so no
-        command can change their state."""
+        """Pause all server processes during the `with` block. The supervisor's event loop waits,
+        too, so no command can change their state."""
         running = [
             process
             for id, process in sorted(self._supervisor.processes.items())
@@ -189,7 +189,7 @@ class Snapshots:
         await supervisor.compactors.wait_ended(supervisor.processes)
 
     def _restore_brokers(self, snapshot: files.Snapshot) -> None:
-        """Give the cluster the brokers that it had."""
+        """Give the cluster the brokers that it had when the snapshot was saved."""
         supervisor = self._supervisor
         wanted = {broker.id for broker in snapshot.brokers}
         supervisor.workdir.restore_brokers(snapshot.brokers)

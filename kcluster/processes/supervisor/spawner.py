@@ -1,4 +1,4 @@
-"""Starts the server processes, and reports their ends to the supervisor.
+"""Starts the server processes, and reports their exits to the supervisor.
 
     Spawner.fork    forks the zygote, before the supervisor has threads
     .start          connects it with the event loop
@@ -55,7 +55,8 @@ class Spawner:
     @classmethod
     def fork(cls, entries: Sequence[str], *, is_portable: bool = False) -> Spawner:
         """Create a `Spawner` with a zygote that imports the modules `entries`. Must be called
-        before the process starts a thread. `is_portable` does as on systems other than Linux."""
+        before the process starts a thread. `is_portable` selects the behaviour for systems other
+        than Linux."""
         is_portable = is_portable or not platform.become_subreaper()
         ours, theirs = socket.socketpair()
         supervisor = os.getpid()
@@ -104,7 +105,7 @@ class Spawner:
         return pid
 
     def close(self) -> None:
-        """Close the connection to the zygote, which then ends."""
+        """Close the connection to the zygote, which then exits."""
         if self._listener is not None:
             self._listener.cancel()
         if self._requests is not None:
@@ -133,8 +134,8 @@ class Spawner:
         self._zygote_ended()
 
     def _zygote_ended(self) -> None:
-        """Nobody else reports the ends of a guard's children now. They end by themselves, unless
-        they are paused."""
+        """Kill the children of a zygote that has exited, and fail the pending requests. Nobody else
+        would report their exits, and a paused one would not exit by itself."""
         assert self._requests is not None
         self._requests.close()
         self._requests = None
@@ -148,7 +149,8 @@ class Spawner:
             self._responses.popleft().set_exception(ConnectionError("the zygote has ended"))
 
     def _watch(self, pid: int, on_exit: OnExit) -> None:
-        """For processes that the guard does not watch."""
+        """Call `on_exit` when the process exits. This is for processes whose exit the zygote does
+        not report."""
 
         def ended(pid: int, status: int) -> None:
             del self._watches[pid]
@@ -159,5 +161,6 @@ class Spawner:
 
 
 def _killed(ended: asyncio.Future[int], status: int) -> None:
-    """The guard's child has ended, after the guard. So the system does not tell its status."""
+    """Report SIGKILL as the exit status of a server that outlived the zygote, because the system
+    does not tell its real status."""
     ended.set_result(signal.SIGKILL)

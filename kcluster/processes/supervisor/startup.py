@@ -1,8 +1,9 @@
-"""Handles the request of the program that started the supervisor, and runs the cluster to its end.
+"""Handles the request of the program that started the supervisor, and runs the cluster until it
+stops.
 
 That program (the command line, the library or a test) is called the starter. It writes a request to
 our standard input and reads lines of progress from our standard output, as `wire/bus/control.py`
-describes. It may end at any time.
+describes. It may exit at any time.
 """
 
 from __future__ import annotations
@@ -58,7 +59,8 @@ LOG_LINES_SHOWN = 8
 
 
 class Starter:
-    """Sends lines to the starter. When that has ended, they are dropped.
+    """Sends lines to the program that started the supervisor. When that has exited, they are
+    dropped.
 
     The library reads nothing more once the cluster is up, and a terminal can be stopped. So lines
     about progress are also dropped when they do not fit into the pipe: the cluster must not wait.
@@ -68,7 +70,7 @@ class Starter:
         self._begin_ns = time.monotonic_ns()
 
     def write(self, line: c.Line) -> None:
-        """A line about progress gets its `elapsed_ms` here."""
+        """Write one line of JSON to the starter, and set `elapsed_ms` if it reports progress."""
         if isinstance(line, c.Progress):
             if line.event != "up" and not _has_room():
                 return
@@ -110,7 +112,8 @@ def serve(spawner: Spawner) -> int:
 
 
 def _run(up: c.Up, spawner: Spawner, more: bytes) -> int:
-    """`more` is what the starter has written after its request."""
+    """Lock the cluster's directory, run the cluster, and return the exit code. `more` is what the
+    starter has written after its request."""
     starter = Starter()
     try:
         up = checked_request(up)
@@ -248,7 +251,8 @@ def _claim(up: c.Up) -> Workdir:
 
 
 def _security(up: c.Up, cluster: ClusterFile) -> Security:
-    """Raises UsageError when clients could avoid authentication."""
+    """Return the requested security settings, with the stored ones as defaults. Raises UsageError
+    when clients could bypass authentication."""
     now = cluster.security
     wanted = Security(
         now.has_tls if up.has_tls is None else up.has_tls,
@@ -266,7 +270,8 @@ def _security(up: c.Up, cluster: ClusterFile) -> Security:
 
 
 def _set_first_id(up: c.Up, cluster: ClusterFile) -> None:
-    """Raises UsageError when the cluster already has brokers with other ids."""
+    """Store the requested id of the first broker. Raises UsageError when the cluster already has
+    brokers with other ids."""
     if up.first_id is None or up.first_id == cluster.first_id:
         return
     if cluster.brokers:
@@ -417,7 +422,8 @@ def _start_refusal(failed: StartFailed, workdir: Workdir) -> c.Refused:
 
 
 class _StopRequests(msgspec.Struct, eq=False):
-    """Stops the cluster on a signal. In the foreground, also when the starter says so or ends."""
+    """Stops the cluster on a signal. In the foreground, also when the starter requests it or
+    exits."""
 
     _supervisor: Supervisor
     _commands: Commands
@@ -455,7 +461,8 @@ class _StopRequests(msgspec.Struct, eq=False):
                 self._stop()
 
     def _stop(self) -> None:
-        """The first request stops the cluster cleanly, the second one kills all processes."""
+        """Stop the cluster: cleanly at the first request, and by killing all processes at the
+        second."""
         self._requests += 1
         if self.starting is not None:
             self.starting.cancel()

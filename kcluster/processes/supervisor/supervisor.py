@@ -6,14 +6,14 @@
                                              '-- `Spawner`: reports the end of a server within 1 ms
 
 The supervisor is a process of its own. It knows which servers should run, and sends their addresses
-to all of them. Only a parent knows for certain that a process has ended, so the supervisor reports
-each end to the coordinator and to all brokers at once. It decides nothing about partitions.
+to all of them. Only a parent knows for certain that a process has exited, so the supervisor reports
+each exit to the coordinator and to all brokers at once. It decides nothing about partitions.
 
 The exception is a *silent end*: that of `kill-broker --silent`, and with `--like-kafka` every end
 of a broker without a clean shutdown. The supervisor then sends no `Died`, and marks the broker in
 `Announce`. So the controller waits until the broker's session has expired, as that of Kafka has to.
 
-A supervisor in the foreground stops the cluster when its starter ends, which closes its standard
+A supervisor in the foreground stops the cluster when its starter exits, which closes its standard
 input. When the supervisor is killed, all servers are killed: see `zygote.py`.
 """
 
@@ -71,14 +71,14 @@ from kcluster.world.bus import Bus
 from kcluster.world.turn_driver import exit_on_bug
 
 REASON_MS = 200
-"""How long the end of a process waits for the message that says why."""
+"""How long the handling of a process's exit waits for the message with the reason."""
 
 LED_TIMEOUT_MS = 2_000
 """How long `up` waits until each partition has a leader. Some may have no replica that can lead."""
 
 
 class StartFailed(Exception):
-    """A process has ended or was not ready in time, although a caller waits for it."""
+    """A process has exited or was not ready in time, although a caller waits for it."""
 
     def __init__(self, process: ServerProcess, reason: str) -> None:
         super().__init__(reason)
@@ -154,7 +154,7 @@ class Supervisor:
 
     async def down(self, timeout_ms: int, *, is_forced: bool = False) -> None:
         """Stop the cluster. First elections and changes of ISRs are stopped (REP-8), then the
-        brokers end, then the coordinator. Processes that have not ended in time are killed."""
+        brokers exit, then the coordinator. Processes that have not exited in time are killed."""
         if self.phase == "stopping" and not is_forced:
             await self.wait_ended(self.processes)
             return
@@ -227,7 +227,7 @@ class Supervisor:
                 self._record_ready(process)
 
     def _record_ready(self, process: ServerProcess) -> None:
-        """The process has reported that it is ready, and its pid is known."""
+        """Record that the process is ready, once it has reported that and its pid is known."""
         self.record_event("process", "Ready", "ready", process)
         self.on_ready(process)
         self.waiting.changed(process.id)
@@ -266,7 +266,8 @@ class Supervisor:
             self.send([id], CompactionEnded(number, status))
 
     def _process_ended(self, process: ServerProcess, incarnation: int, status: int) -> None:
-        """A process has ended. The other processes are told before anything else."""
+        """Handle the exit of a server process. The other processes are told before anything
+        else."""
         process.ended_ns = time.monotonic_ns()
         self._cancel_resume(process.id)
         others = [other for other in self.processes.values() if other is not process]
@@ -296,8 +297,9 @@ class Supervisor:
         self.waiting.changed(process.id)
 
     def session_left_ms(self, process: ServerProcess) -> int:
-        """For how much longer the session of a broker that has ended silently can last; 0 for any
-        other process. A controller that starts gives each broker a full session."""
+        """Return how much longer the session of a dead broker can last if the controller was not
+        told of its exit; 0 for any other process. A controller that starts gives each broker a full
+        session."""
         if not process.silent_end_ms:
             return 0
         begun_ms = max(process.silent_end_ms, self.processes[COORDINATOR].started_ms)
@@ -315,7 +317,8 @@ class Supervisor:
             await self.launch_if_ended(self.processes[id])
 
     async def launch_if_ended(self, process: ServerProcess) -> None:
-        """No other task runs between the check and the start, so a process is started once."""
+        """Start the process unless it is running or starting. No other task runs between the check
+        and the start, so a process is started once."""
         if not process.is_active:
             await self.launch(process)
 
@@ -328,9 +331,10 @@ class Supervisor:
             handle.cancel()
 
     async def ready(self, process: ServerProcess, deadline: int, patience_ms: int) -> None:
-        """Wait until the process is ready. Raises StartFailed when it ends instead, or is not ready
-        by `deadline`. While it recovers its logs it may take longer, as long as it makes progress
-        at least every `patience_ms`. The rest of its last session does not count either."""
+        """Wait until the process is ready. Raises StartFailed when it exits instead, or is not
+        ready by `deadline`. While it recovers its logs it may take longer, as long as it makes
+        progress at least every `patience_ms`. The rest of its last session does not count
+        either."""
         deadline += self.session_left_ms(process)
         start = process.starts
         while not (process.starts == start and process.was_ready):
@@ -342,8 +346,8 @@ class Supervisor:
                 raise StartFailed(process, process.stalled(patience_ms))
 
     async def _reason(self, process: ServerProcess) -> str:
-        """Why a process has ended. Its own message about that may arrive after the kernel has
-        reported the end."""
+        """Return why a process has exited. Wait briefly for its own message about that, which may
+        arrive after the kernel has reported the exit."""
         await self.waiting.wait_for_all(
             [process], lambda p: p.state != "failed" or bool(p.failure), now_ms() + REASON_MS
         )
@@ -363,7 +367,7 @@ class Supervisor:
                 os.kill(process.pid, number)
 
     def lose_power(self, process: ServerProcess) -> None:
-        """Damage the files of a process as a power failure may, as soon as it has ended. It does
+        """Damage the files of a process as a power failure may, as soon as it has exited. It does
         not start again before that. The caller kills it."""
         self._power_losses[process.id] = self._loop.create_task(self._lose_power(process))
 
@@ -380,12 +384,13 @@ class Supervisor:
         self.record_event("chaos", "PowerLost", text, process)
 
     async def power_is_lost(self, id: int) -> None:
-        """Return when the files of the process are as `lose_power` has to leave them."""
+        """Wait until a simulated power failure (`lose_power`) has finished changing the files of
+        the process."""
         if task := self._power_losses.get(id):
             await task
 
     def stop(self, process: ServerProcess, *, controlled: bool) -> None:
-        """Request the process to end: by message, or by signal when its inbox is not bound yet."""
+        """Ask the process to exit: by message, or by signal when its inbox is not bound yet."""
         if process.endpoint:
             self.send([process.id], Stop(controlled))
         else:
@@ -533,8 +538,8 @@ class Supervisor:
         task.add_done_callback(self._ended)
 
     def _ended(self, task: asyncio.Task[None]) -> None:
-        """Nothing awaits these tasks, so an exception in one is printed here and ends the
-        supervisor."""
+        """Exit the supervisor if a background task has raised an exception, because nothing awaits
+        these tasks."""
         self._tasks.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             exit_on_bug(error)

@@ -47,7 +47,7 @@ class Waiting:
         return pending
 
     def changed(self, id: int) -> None:
-        """Wake up all that wait for a change of this process."""
+        """Wake up all tasks that wait for a change of this process."""
         for waiter in self._waiters.get(id, []):
             if not waiter.done():
                 waiter.set_result(None)

@@ -119,5 +119,6 @@ class _Comparison:
 
 
 def _key(node: Type) -> str:
-    """Types match if they have the same kind and name, whatever their namespaces are."""
+    """Return the kind and the short name of a type. Types match if these are equal, whatever their
+    namespaces are."""
     return f"{node.kind} {node.name.rpartition('.')[2]}".strip()

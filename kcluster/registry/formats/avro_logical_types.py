@@ -40,7 +40,8 @@ def logical_type(node: Type) -> str:
 
 
 def to_text(name: str, node: Type, raw: int | bytes) -> str | int:
-    """A time that no calendar has stays a number. Raises ValueError."""
+    """Format the raw value of a logical type, such as a date or a decimal, as text. A time outside
+    the calendar's range stays a number. Raises ValueError."""
     if isinstance(raw, bytes):
         if name == "uuid":
             return str(UUID(bytes=raw))
@@ -64,7 +65,8 @@ def to_text(name: str, node: Type, raw: int | bytes) -> str | int:
 
 
 def from_text(name: str, node: Type, text: str) -> int | bytes:
-    """Raises ValueError, also when digits would be lost."""
+    """Parse the text of a logical type into its raw Avro value. Raises ValueError, also when digits
+    would be lost."""
     if name == "uuid":
         return UUID(text).bytes
     if name == "decimal":

@@ -101,7 +101,8 @@ class AvroSchema(Schema):
         return json.dumps([described(node) for node in nodes], sort_keys=True)  # `nodes` grows
 
     def resolved(self) -> str:
-        """Raises InvalidSchema if the types of the references are nested too deeply."""
+        """Return the schema's text with all referenced types written out. Raises InvalidSchema if
+        they are nested too deeply."""
         return _Printer(set(), is_sorted=False).text(self._root)
 
     def type_names(self) -> list[str]:
@@ -195,7 +196,8 @@ class _Printer:
         return {**tree, **self._sorted(field.properties)}
 
     def _properties(self, node: Type) -> dict[str, Any]:
-        """In the normalized text, the attributes of a logical type come first."""
+        """Return the extra attributes of a type. In the normalized text, those of a logical type
+        come first."""
         first = []
         name = logical_type(node)
         if self._is_sorted and (name or node.properties.get("logicalType") in ("uuid", "duration")):

@@ -109,7 +109,8 @@ def _refuse_constant(name: str) -> None:
 
 
 class Parser:
-    """Reads one text. Raises InvalidSchema for what has no meaning at all."""
+    """Parses the text of one Avro schema into a graph of types. It raises InvalidSchema for
+    structural errors; `check_names_and_defaults` finds the less serious ones."""
 
     def __init__(self, text: str, known: Mapping[str, Type]) -> None:
         """`known` has the types that other schemas define, by their full names."""
@@ -132,7 +133,8 @@ class Parser:
         return [name for name, each in self.named.items() if not each.kind]
 
     def check_names_and_defaults(self) -> None:
-        """Raises InvalidSchema for faults that do not keep data from being read."""
+        """Raise InvalidSchema for an invalid name or default. Such mistakes do not keep data from
+        being read."""
         for name, place in self._names:
             if not _NAME.fullmatch(name):
                 raise InvalidSchema(
@@ -252,7 +254,8 @@ class Parser:
             self._defaults.append((place, made))
 
     def _fits(self, expected: Type, value: object, depth: int) -> bool:
-        """Java does not compare a string with the symbols of an enum or the size of a fixed."""
+        """Return whether `value` is a valid default for the type. As in Java, a string is not
+        compared with the symbols of an enum or the size of a fixed."""
         self._steps += 1
         if self._steps > STEPS_MAX or depth > DEPTH_MAX:
             raise InvalidSchema(
@@ -285,7 +288,8 @@ class Parser:
 
 
 def _outline(node: Type) -> object:
-    """What two definitions of a name have to agree in. Named types inside it count by name."""
+    """Return the parts of a type in which two definitions of the same name must agree. Named types
+    inside it count by name."""
 
     def use(inner: Type) -> object:
         return inner.name or _outline(inner)

@@ -50,11 +50,13 @@ _FORMS: Final[dict[str, tuple[type, ...]]] = {
 
 
 class Branch(dict[str, object]):
-    """The value of a union under the name of its branch. That name is no field."""
+    """A union value in the form {branch name: value}. The class marks that the key is not the name
+    of a field."""
 
 
 class _Misfit(Exception):
-    """`path` grows while the exception passes the enclosing values."""
+    """A value or its bytes do not match the Avro type. Each enclosing value prepends its step to
+    `path` as the exception passes."""
 
     path = ""
 
@@ -175,7 +177,8 @@ class _Reader:
         return items if node.kind == "map" else list(items.values())
 
     def _name(self, name: str) -> str:
-        """A long name counts as several steps, because the JSON text repeats it."""
+        """Return `name`, and count a long one as several steps toward the limit, because the JSON
+        text repeats it."""
         self._steps += len(name) // 64
         return name
 
@@ -304,7 +307,8 @@ class _Writer:
                 raise
 
     def _default(self, node: Type, value: object, depth: int) -> None:
-        """A schema has the default of a logical type in the form of the underlying type."""
+        """Write the default of a field. For a logical type, the schema has the default in the form
+        of the underlying type."""
         was_default, self._is_default = self._is_default, True
         try:
             self.value(node, value, depth)
@@ -325,8 +329,8 @@ class _Writer:
         self._long(0)
 
     def _union(self, node: Type, value: Any, depth: int) -> None:
-        """Takes the first branch that fits, but one that rounds a number only if no other fits.
-        The error is that of the first likely branch."""
+        """Write a value with the first branch of the union that fits. A branch that rounds a number
+        is used only if no other fits. If none fits, raise the error of the first likely branch."""
         form: type = type(value)
         likely = _likely_branches(node, form)
         if len(likely) > 1 and form in _NUMBERS and not self._is_default:
@@ -357,7 +361,8 @@ def _is_logical(name: str, form: type) -> bool:
 
 
 def _digits(number: float | Decimal) -> str:
-    """The number without an exponent. Raises ValueError."""
+    """Format a number in plain decimal notation. Raises ValueError if that needs more than
+    DIGITS_MAX digits."""
     exact = Decimal(str(number))
     if abs(exact.adjusted()) > DIGITS_MAX:
         raise ValueError(f"it has more than {DIGITS_MAX:,} digits")
@@ -365,7 +370,8 @@ def _digits(number: float | Decimal) -> str:
 
 
 def _rounding(node: Type, number: float | Decimal) -> int:
-    """0 if the number would be read back as it is, else 1 for a double and 2 for a float."""
+    """Rank a union branch by how much it would round the number: 0 if it is read back unchanged,
+    else 1 for a double and 2 for a float."""
     if node.kind not in _REALS:
         return 0
     with contextlib.suppress(InvalidValue):

@@ -70,6 +70,9 @@ _NESTED: Final = (*_COMBINED, "object", "array", "not")
 
 @dataclass(frozen=True, eq=False)
 class _Shape:
+    """One constraint of a subschema, such as its type, its enum or its anyOf. Compatibility is
+    decided for pairs of shapes."""
+
     kind: str
     """A type, a keyword such as "enum", "anything" or "nothing"."""
     node: Node
@@ -251,8 +254,8 @@ class _Comparison:
             yield from unmatched
 
     def _unmatched(self, new: list[_Shape], old: list[_Shape]) -> list[_Pair]:
-        """Each member of the shorter list needs a compatible member of the other for itself.
-        Returns the members that are left over in a largest matching, in refuted pairs."""
+        """Match each member of the shorter list with a compatible member of its own in the other
+        list. Return the members that a maximum matching leaves over, as incompatible pairs."""
         keys = {member.key for member in new} & {member.key for member in old}
 
         def order(member: _Shape) -> tuple[bool, int]:
@@ -334,7 +337,8 @@ class _Comparison:
     def _one_sided(
         self, new: Node, old: Node, step: str, reader: Any, writer: Any, cover: Any, what: str
     ) -> _Findings:
-        """Only one side names a property or an item. `cover` describes it on the other side."""
+        """Compare a property or an item that only one of the two schemas names. `cover` is the
+        schema that applies to it on the other side."""
         noun = "property" if what == "Properties" else "item"
         if cover is not None:
             yield self._pair(cover, writer) if reader is None else self._pair(reader, cover)
@@ -371,7 +375,8 @@ class _Comparison:
                 yield self._pair(reader, writer)
 
     def _matches(self, pattern: str, name: str) -> bool | None:
-        """None if RE2 refuses the pattern. Other engines can take exponential time."""
+        """Return whether the pattern matches the name, or None if RE2 refuses the pattern. Other
+        engines can take exponential time."""
         if pattern not in self._patterns:
             self._spend(2000 + 50 * min(len(pattern), json_patterns.PATTERN_CHARS_MAX))
             self._patterns[pattern] = json_patterns.compiled(pattern, memory_bytes=1 << 18)
@@ -384,7 +389,8 @@ class _Comparison:
 
 
 def _shape_of(node: Node) -> _Shape:
-    """A schema that has several shapes, such as a type and an enum, is the "allOf" of them."""
+    """Return the shape of a subschema. One that has several, such as a type and an enum, is the
+    "allOf" of them."""
     if node.source is False:
         return _Shape("nothing", node)
     parts = [_Shape(word, node) for word in ("enum", "const", "not") if word in node]

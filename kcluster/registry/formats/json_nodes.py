@@ -32,7 +32,8 @@ _META_SCHEMA: Final = re.compile(r"https?://json-schema\.org/draft[-/](0[467]|20
 
 
 def _is_number(value: object) -> bool:
-    """Arithmetic with longer numbers is slow. The largest float has 309 digits."""
+    """Return whether the value is a number of fewer than 400 characters. Arithmetic with longer
+    ones is slow, and the largest float has 309 digits."""
     return (
         isinstance(value, int | Decimal) and not isinstance(value, bool) and len(str(value)) < 400
     )
@@ -112,7 +113,8 @@ class Document:
 
     @property
     def draft(self) -> int:
-        """4, 6, 7, 2019 or 2020. As in Confluent's registry, it is 7 unless `$schema` says so."""
+        """The JSON Schema draft: 4, 6, 7, 2019 or 2020. As in Confluent's registry, it is 7 unless
+        `$schema` names another."""
         address = self.root.get("$schema") if isinstance(self.root, dict) else None
         found = _META_SCHEMA.match(address) if isinstance(address, str) else None
         return int(found[1]) if found else 7
@@ -127,7 +129,7 @@ class Node(dict[str, Any]):
 
     def __init__(self, source: Any, parent: Node | None, step: str) -> None:
         self.source = source
-        """What the text has at this place."""
+        """The original JSON of this subschema."""
         self.parent = parent
         self.step = step
         self.target: Node | None = None
@@ -135,7 +137,8 @@ class Node(dict[str, Any]):
 
     @property
     def place(self) -> str:
-        """Such as `#/properties/id`, or `address.json#/properties/city` in a reference."""
+        """The location of this subschema, such as `#/properties/id`, or
+        `address.json#/properties/city` in a reference."""
         return self.parent.place + self.step if self.parent is not None else self.step
 
     @property
@@ -152,13 +155,16 @@ class _Scope:
 
 
 def step_to(*keys: object) -> str:
-    """A part of a JSON Pointer (RFC 6901)."""
+    """Join keys into a JSON Pointer (RFC 6901), or a part of one."""
     return "".join("/" + str(key).replace("~", "~0").replace("/", "~1") for key in keys)
 
 
 class Graph:
-    """Raises InvalidSchema. With `missing`, the names of absent references go there instead, each
-    with whether a used part of the schema needs it."""
+    """A validated JSON Schema as a graph of nodes, in which each `$ref` is resolved.
+
+    The constructor raises InvalidSchema. With `missing`, it adds the names of absent references to
+    that dict instead, each with whether a used part of the schema needs it.
+    """
 
     def __init__(self, document: Document, missing: dict[str, bool] | None = None) -> None:
         self.targets: dict[str, Node] = {}
@@ -223,7 +229,8 @@ class Graph:
         return self._roots[document]
 
     def _load(self, source: Any, parent: Node | None, step: str, scope: _Scope) -> Node:
-        """Leaves out the keywords that are wrong; `_use` reports them."""
+        """Build the node of a subschema and those below it. Invalid keywords are left out;
+        `_check_and_link` reports them."""
         if isinstance(source, dict) and id(source) in self._nodes:
             return self._nodes[id(source)]
         self._count += 1
@@ -324,7 +331,7 @@ class Graph:
 
     @staticmethod
     def _skip_aliases(node: Node) -> None:
-        """Lets the target be the end of a chain of nodes that only have a `$ref`."""
+        """Point `node.target` at the end of a chain of nodes that only have a `$ref`."""
         chain = {id(node): node}
         end = node.target
         while end is not None and end.is_alias:

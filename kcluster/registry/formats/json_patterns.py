@@ -26,8 +26,8 @@ def is_balanced(pattern: str) -> bool:
 
 
 def compiled(pattern: str, memory_bytes: int) -> Any:
-    """An object that searches in bytes. None if the pattern is too large, or needs a feature that
-    RE2 lacks, such as lookahead."""
+    """Compile a pattern with RE2, for searches in bytes. Return None if it is too large, or needs a
+    feature that RE2 lacks, such as lookahead."""
     import re2  # noqa: PLC0415 - few schemas need it
 
     if len(pattern) > PATTERN_CHARS_MAX:

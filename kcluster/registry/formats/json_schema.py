@@ -59,8 +59,9 @@ class JsonSchema(Schema):
         return incompatibilities(self._graph.root, writer._graph.root)
 
     def decode(self, data: bytes) -> object:
-        """A number that a float would change is a Decimal. The value is not validated, just as
-        Confluent's deserializer for Java does not validate it by default."""
+        """Parse the data as JSON. A number that a float would change becomes a Decimal. The value
+        is not validated, just as Confluent's deserializer for Java does not validate it by
+        default."""
         try:
             return json_text.read(data, json_text.float_if_exact)
         except ValueError as error:

@@ -21,7 +21,8 @@ class Exact(Decimal):
 
 
 def read(text: str | bytes, number: Callable[[str], object] = Exact) -> Any:
-    """`number` converts the numbers that have a fraction or an exponent. Raises ValueError."""
+    """Parse JSON that is nested at most DEPTH_MAX levels deep. `number` converts the numbers that
+    have a fraction or an exponent. Raises ValueError."""
     try:
         value = json.loads(text, parse_float=number, parse_constant=_refuse)
     except RecursionError:
@@ -42,13 +43,13 @@ def read(text: str | bytes, number: Callable[[str], object] = Exact) -> Any:
 
 
 def float_if_exact(text: str) -> float | Decimal:
-    """A number that a float would change is a Decimal."""
+    """Parse a number as a float, or as a Decimal if a float would change it."""
     number, exact = float(text), Decimal(text)
     return number if Decimal(repr(number)) == exact else exact
 
 
 def write(value: object, *, sort: bool = False) -> str:
-    """The text without spaces. Raises ValueError."""
+    """Serialize a value as JSON without spaces. Raises ValueError."""
 
     def text(value: object, depth: int) -> str:
         if depth > DEPTH_MAX:
@@ -69,7 +70,8 @@ def write(value: object, *, sort: bool = False) -> str:
 
 
 def is_multiple(number: int | Decimal, of: int | Decimal) -> bool:
-    """Also False if the quotient has more than 1,000 digits, which takes too long to compute."""
+    """Return whether `number` is an exact multiple of `of`. Return False if the quotient has more
+    than 1,000 digits, which takes too long to compute."""
     return Context(prec=1000, traps=[]).remainder(number, of) == 0
 
 

@@ -50,14 +50,16 @@ def validate(graph: Graph, text: str) -> None:
 
 
 def _number(text: str) -> int | Decimal:
-    """1.0 is an integer in JSON Schema."""
+    """Parse a JSON number. A whole number such as 1.0 becomes an int, because JSON Schema counts it
+    as an integer."""
     number = json_text.Exact(text)
     is_whole = number.adjusted() < 1000 and number == number.to_integral_value()
     return int(number) if is_whole else number
 
 
 def _pattern(validator: Any, pattern: str, value: object, _: object) -> Iterator[Any]:
-    """Python's `re` evaluates only what RE2 lacks, such as lookahead, since it can be slow."""
+    """Check the keyword `pattern` with RE2. Python's `re` can be slow, so it evaluates only what
+    RE2 lacks, such as lookahead."""
     if isinstance(value, str):
         compiled = json_patterns.compiled(pattern, memory_bytes=8 << 20)
         if compiled is None:

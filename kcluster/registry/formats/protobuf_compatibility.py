@@ -70,7 +70,8 @@ class Types:
 
 
 def incompatibilities(reader: Types, writer: Types) -> Iterator[str]:
-    """Each pair of message types is compared once, however many fields use it."""
+    """Yield the reasons why `reader` cannot read the data of `writer`. Each pair of message types
+    is compared once, however many fields use it."""
     if reader.package != writer.package:
         yield (
             f"the package is '{reader.package}' for the reader "
@@ -108,7 +109,8 @@ def incompatibilities(reader: Types, writer: Types) -> Iterator[str]:
 
 
 def _of_presence(read: _Message, written: _Message) -> Iterator[str]:
-    """The changes of which fields must be set, and of which fields exclude each other."""
+    """Yield the incompatible changes of required fields and of oneofs between two versions of a
+    message type."""
     ours = {field.number: oneof_of(field, read.definition) for field in read.definition.field}
     theirs = {each.number: oneof_of(each, written.definition) for each in written.definition.field}
     remaining = {*ours.values(), *(oneof for number, oneof in theirs.items() if number in ours)}

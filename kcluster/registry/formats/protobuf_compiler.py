@@ -46,7 +46,8 @@ ADDED: Final = "kcluster_added_"
 """How the names of added enum values begin, and the reserved names that mark added options."""
 
 IN_ENUM: Final = "_kcluster_in_"
-"""It stands between the name of an enum value and that of its enum, where that name is taken."""
+"""The separator between the name of an enum value and that of its enum, which is appended where the
+name of the value is already taken."""
 
 _LENIENT_OPTIONS: Final = {
     "message": "deprecated_legacy_json_field_conflicts",
@@ -74,7 +75,7 @@ _OUTPUTS_BYTES_MAX: Final = 4 << 20
 _OUTPUT_BYTES_MIN: Final = 2100
 """A smaller output counts as this many bytes, so that at most 2,000 outputs are kept."""
 _outputs = LruCache[bytes | str](_OUTPUTS_BYTES_MAX)
-"""The descriptors that protoc wrote lately, or its reasons for `Unlinked`, by the hash of its
+"""The descriptors that protoc wrote lately, or its reasons for `ProtoLinkError`, by the hash of its
 input. Each serializer that starts sends the same schemas several times."""
 
 
@@ -174,7 +175,7 @@ def _unquoted(token: str) -> str:
 
 
 def _relaxed_text(text: str) -> str:
-    """Makes the additions of `relax` to all messages and enums of a text."""
+    """Make the additions of `relax_descriptor` to all messages and enums of a `.proto` text."""
     pieces, copied, before = [], 0, ("", "")
     missing: list[str | None] = []
     """For each open block, the option that it still needs."""
@@ -225,7 +226,8 @@ def own_name(enum_value: str) -> str:
 
 
 def _zeros(enum: str) -> list[str]:
-    """There are two added values, because protoc refuses `allow_alias` without an alias."""
+    """Return the names of the values with the number 0 that are added to an enum. There are two,
+    because protoc refuses `allow_alias` without an alias."""
     return [f"{ADDED}{number}_{enum}" for number in (1, 2)]
 
 
@@ -274,7 +276,8 @@ def _remove_additions(file: FileDescriptorProto) -> None:
 def compiled(
     source: Source | FileDescriptorProto, imported: Iterable[FileDescriptorProto]
 ) -> FileDescriptorProto:
-    """The checked descriptor, in which all names of types are full. Raises InvalidSchema."""
+    """Run protoc on a text or a descriptor, and return the checked descriptor, in which all type
+    names are fully qualified. Raises InvalidSchema."""
     given = FileDescriptorSet(file=imported)
     for file in given.file:
         file.name = _PREFIX + file.name
@@ -336,8 +339,8 @@ def _new_output(descriptors: bytes, text: bytes) -> bytes | str:
 
 
 def _run_protoc(directory: Path) -> None:
-    """Stop protoc at its first error, because it needs long to report a text full of them. protoc
-    has no error codes, so only its message tells the kind of an error."""
+    """Run protoc in `directory`, and stop it at its first error, because it needs long to report a
+    text full of them. protoc has no error codes, so only its message tells the kind of an error."""
     arguments = ["-I.", "--descriptor_set_in=in", "-oout", "--retain_options", _NAME]
     with subprocess.Popen(
         interpreter.command(f"{grpc_tools.__name__}.protoc", *arguments),

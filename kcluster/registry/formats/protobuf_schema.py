@@ -110,7 +110,8 @@ class ProtobufSchema(Schema):
             self._compile_despite_flaw()
 
     def _compile_despite_flaw(self) -> None:
-        """Most such schemas only lack the files that define their custom options."""
+        """Compile a schema that protoc has refused again, without its custom options. Most such
+        schemas only lack the files that define these options."""
         text = self.text.removeprefix("\ufeff")
         source = Source(without_custom_options(text, _BUILT_IN | self._references.keys()))
         try:
@@ -169,7 +170,8 @@ class ProtobufSchema(Schema):
 
     @functools.cached_property
     def _pool(self) -> DescriptorPool:
-        """Only values need a pool for long, so a registry keeps none."""
+        """The descriptor pool for encoding and decoding values. It is built at the first use, so a
+        registry, which handles no values, keeps none."""
         return self._new_pool()
 
     def _printed(self, **how: bool) -> str:
@@ -248,7 +250,8 @@ class ProtobufSchema(Schema):
         return GetMessageClass(self._pool.FindMessageTypeByName(name[1:]))()
 
     def _path_of(self, message: str) -> list[int]:
-        """The name can be with or without the package."""
+        """Return the indexes that lead to the message type with this name, which can be with or
+        without the package."""
         for name in (message.lstrip(".").removeprefix(f"{self._file.package}."), message):
             path, choices = [], self._file.message_type
             for part in name.split("."):
@@ -264,7 +267,8 @@ class ProtobufSchema(Schema):
 
 
 def _fields(message: Descriptor | None, owner: str = "") -> Iterator[SchemaField]:
-    """`owner` tells the numbers of this message type from those of the others beside it."""
+    """Yield the fields of a message type. `owner` distinguishes its field numbers from those of the
+    other outermost types."""
     if message is None or message.full_name.startswith("google.protobuf."):
         return  # These types have their own forms in JSON, such as the text of a Timestamp.
     if message.GetOptions().map_entry:

@@ -330,7 +330,8 @@ def _literal(field: FieldDescriptor, value: Any) -> str:
 
 
 def _unsigned_exponent(number: str) -> str:
-    """Wire, the parser of Java's clients, refuses `1e+20`."""
+    """Remove the plus sign from an exponent, because Wire, the parser of Java's clients, refuses
+    `1e+20`."""
     return number.replace("e+", "e")
 
 

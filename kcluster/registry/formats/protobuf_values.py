@@ -41,7 +41,8 @@ _INTEGERS: Final = frozenset({
 
 
 def pool_of(files: Sequence[FileDescriptorProto]) -> DescriptorPool:
-    """Changes the files, each of which has to follow its imports. Raises InvalidSchema."""
+    """Build a descriptor pool from these files, and modify them so that the pool accepts them. Each
+    file must follow its imports. Raises InvalidSchema."""
     pool = DescriptorPool()
     without_zero: set[str] = set()
     taken: set[str] = set()

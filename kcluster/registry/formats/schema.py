@@ -1,8 +1,8 @@
-"""What a schema can do, whatever its format.
+"""The interface that Avro, JSON Schema and Protobuf schemas have in common.
 
 schema = parse(SchemaType.AVRO, text, references={})
 schema.identity()                 # equal for schemas that are the same
-schema.cannot_read(earlier)       # empty when `schema` is backward compatible
+schema.read_incompatibilities(earlier)       # empty when `schema` is backward compatible
 """
 
 from __future__ import annotations
@@ -43,9 +43,10 @@ class SchemaField(NamedTuple):
 
     name: str
     inside: Callable[[], Iterable[SchemaField]]
-    """Returns the fields of its value, or of its items. A recursive type has them without end."""
+    """Returns the fields of its value, or of its items. For a recursive type, this never ends."""
     marks: frozenset[str] = frozenset()
-    """The field has one of these in each version, under any name: an alias, or its number."""
+    """Identifiers, such as aliases or the field number, by which the field is recognized in other
+    versions after a rename."""
     type: str = ""
     """The name of its type, in formats that let a field be renamed without a mark."""
 
@@ -72,7 +73,7 @@ class Schema(abc.ABC):
 
     @classmethod
     def optional_names_in(cls, text: str) -> list[str]:
-        """The names of `names_in` without which the schema is valid, too."""
+        """Return those of the `reference_names` without which the schema is still valid."""
         return []
 
     @abc.abstractmethod
@@ -141,14 +142,16 @@ _CLASSES: Final = {
 
 
 def class_of(kind: SchemaType) -> type[Schema]:
-    """Raises UsageError when the libraries of this format are not installed."""
+    """Return the class for schemas of this format. Raises UsageError when its libraries are not
+    installed."""
     module, name = _CLASSES[kind]
     found: type[Schema] = getattr(imported(kind, module), name)
     return found
 
 
 def imported(kind: SchemaType, module: str) -> ModuleType:
-    """A module of this package. Raises UsageError as `class_of` does."""
+    """Import a module of this package. Raises UsageError when the libraries of the format are not
+    installed."""
     try:
         return importlib.import_module(f"kcluster.registry.formats.{module}")
     except ModuleNotFoundError as error:
@@ -158,7 +161,8 @@ def imported(kind: SchemaType, module: str) -> ModuleType:
 def parse(
     kind: SchemaType, text: str, references: Mapping[str, Schema], *, is_stored: bool = False
 ) -> Schema:
-    """Raises InvalidSchema, or UsageError as `class_of` does. A stored schema may have a flaw."""
+    """Parse a schema of any format. Raises InvalidSchema, or UsageError when the libraries of the
+    format are not installed. With `is_stored`, a schema with a flaw is accepted."""
     size = len(text.encode(errors="replace"))
     if size > TEXT_BYTES_MAX:
         raise InvalidSchema(f"the schema has {size:,} bytes; the limit is {TEXT_BYTES_MAX:,}")

@@ -5,7 +5,7 @@ turns                   checks the events that a process receives in a turn, and
 share_watch             passes on the requests and states of share groups
 fetch_sessions          checks that fetch sessions miss no change
 transactional_offsets   checks programs that process records exactly once
-verdict                 the checks after the last fault
+final_checks            the checks after the last fault
 peek                    reads batches of a log without changing its state
-rare                    counts rare states, to see whether the seeds reach them
+rare_states             counts rare states, to see whether the seeds reach them
 """

@@ -18,7 +18,7 @@ LETTERS: Final = TopicPartition("dlq.shares", 0)
 """The dead-letter topic of a simulation has only this partition."""
 
 Place = tuple[str, str, int, int]
-"""(group, topic, partition, offset)"""
+"""Identifies a record of a share group: (group, topic, partition, offset)."""
 
 
 class LetterWatch:
@@ -54,7 +54,8 @@ class LetterWatch:
                 self._written.add(place)
 
     def committed(self, state: ShareState, life: Life, before: ShareSnapshotValue) -> None:
-        """Check the newest snapshot of a life, which has followed `before`."""
+        """Check that each record which the newest snapshot of a share partition archives has a dead
+        letter, or needs none. `before` is the previous snapshot."""
         ended = set(range(max(before.start_offset, life.origin), life.snapshot.start_offset))
         for batch in life.snapshot.state_batches:
             offsets = range(batch.first_offset, batch.last_offset + 1)

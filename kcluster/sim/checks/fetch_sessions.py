@@ -16,7 +16,8 @@ def check_fetch_sessions(core: Any) -> None:
 
 
 def _is_missed(core: Any, session: Any, cached: Any) -> bool:
-    """Whether an idle partition has news, or a waiting fetch has not read one that was woken."""
+    """Whether a partition that the session considers idle has changed, or a waiting fetch has not
+    read one that was marked as changed."""
     replica = core.replicas.get((cached.name, cached.wanted.partition))
     is_watched = replica is not None and cached in replica.log.watchers
     if cached in session.changed:

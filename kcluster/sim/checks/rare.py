@@ -233,7 +233,7 @@ class RareStates:
     # --- clients --------------------------------------------------------------------------
 
     def count_response(self, broker: int, request: Message, response: Any) -> None:
-        """Count what a reply of a broker shows."""
+        """Count the rare states that a broker's response reveals."""
         if getattr(response, "throttle_time_ms", 0):
             self.reached["client throttled"] += 1
             is_empty = isinstance(request, FetchRequest) and not response.responses

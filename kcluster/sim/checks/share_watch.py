@@ -49,7 +49,7 @@ _FENCES: Final[dict[int, str]] = {
 
 @dataclass(slots=True)
 class _Broker:
-    """One incarnation of a broker."""
+    """What the share group checks have observed of one incarnation of a broker."""
 
     sessions: dict[str, Session] = field(default_factory=dict)
     """The share sessions, by member id."""
@@ -67,7 +67,7 @@ class _Broker:
     """Until when each open request may end with a failure; under None, any other one."""
 
     def has_cause(self, now_ms: int) -> bool:
-        """Whether a cause may have come up at this time."""
+        """Whether something may have happened at this time that should wake a waiting fetch."""
         if self.has_stood_still or now_ms <= max(self.failing_until_ms.values(), default=-1):
             return True
         return not self.causes.isdisjoint(range(now_ms - TIMER_MS, now_ms + 1))
@@ -100,7 +100,7 @@ class ShareWatch:
     def __init__(
         self, watch: Watch, terms: dict[str, Terms], topics: Sequence[str], reached: Counter[str]
     ) -> None:
-        """`terms` are by group. `reached` counts the rare states of `rare`."""
+        """`terms` are by group. `reached` counts the rare states of `rare_states`."""
         self._watch = watch
         self._cluster = cluster = watch.cluster
         self._terms = terms
@@ -111,12 +111,12 @@ class ShareWatch:
         """The (group, topic) whose offsets somebody has asked to delete; None for all topics."""
         self._partitions: dict[ShareKey, Deliveries] = {}
         self._brokers: defaultdict[int, _Broker] = defaultdict(_Broker)
-        """By incarnation."""
+        """The observations of each broker, by incarnation."""
         self._sent: dict[Asked, _Sent] = {}
         self._connections: dict[int, _Broker] = {}
         """The broker of each connection that has had a request of a share session."""
         self._batches_read: Counter[int] = Counter()
-        """By partition of the state topic."""
+        """How many committed batches were read so far, by partition of the state topic."""
         self._letters = LetterWatch(watch, reached)
         cluster.watchers.append(self._turned)
         cluster.network.sent_hooks.append(self._message_sent)

@@ -18,7 +18,7 @@ from kcluster.check.history import History
 from kcluster.check.seen import require
 
 MARK: Final = b"#"
-"""Stands before the number in the value of a record."""
+"""The separator before the number in the value of a record."""
 
 
 def check_numbers(history: History, partitions: Iterable[TopicPartition]) -> None:

@@ -1,14 +1,14 @@
 """Checks of what a process does in a turn, from the events that it receives and its responses. They
 complete the checks of replicas in `watch`, and only read the state of the simulated processes.
 
-    received      INV-10: messages of ended incarnations are ignored
-    broker        INV-7: followers of an older epoch; INV-17: replicas that a whole image does not
-                  have; INV-18: how far a sync reached; INV-21: the work of one turn
-    replica       INV-15: a log whose append has failed; INV-8: the epoch of a leader; INV-10:
-                  proposed members of an ISR; INV-18: what a leader counts as durable
-    controller    INV-9, INV-10, INV-11, REP-7, REP-8, REP-10: granted ISRs, registrations, topics
-    check_response
-                  REP-9, REP-10, REP-11: replies to clients
+    check_received    INV-10: messages of ended incarnations are ignored
+    check_broker      INV-7: followers of an older epoch; INV-17: replicas that a whole image does
+                      not have; INV-18: how far a sync reached; INV-21: the work of one turn
+    check_replica     INV-15: a log whose append has failed; INV-8: the epoch of a leader; INV-10:
+                      proposed members of an ISR; INV-18: what a leader counts as durable
+    check_controller  INV-9, INV-10, INV-11, REP-7, REP-8, REP-10: granted ISRs, registrations,
+                      topics
+    check_response    REP-9, REP-10, REP-11: responses to clients
 """
 
 from __future__ import annotations
@@ -266,7 +266,7 @@ class TurnChecks:
     # --- clients --------------------------------------------------------------------------
 
     def check_response(self, broker: int, request: Message, response: Any, which: Asked) -> None:
-        """Check a reply that `broker` sends, in the turn that was checked last."""
+        """Check a response that `broker` sends, in the turn that was checked last."""
         if isinstance(request, FetchRequest) and response.responses:
             wanted = request.topics[0].partitions[0]
             result = response.responses[0].partitions[0]
@@ -353,8 +353,8 @@ def known_dead(known: Mapping[int, int], events: Sequence[Event]) -> dict[int, i
 
 
 def _made(connections: Any) -> set[Asked]:
-    """The replies that are ready but not sent, because replies are sent in the order of requests.
-    Those to repeated Produce requests are left out."""
+    """Return the responses that are ready but not sent, because responses are sent in the order of
+    requests. Those to repeated Produce requests are left out."""
     if connections is None:
         return set()
     return {

@@ -32,7 +32,7 @@ class Verdict:
         consumers: list[Consumer],
         of_groups: Callable[[TopicPartition, int, int], str] = lambda tp, start, end: "",
     ) -> str:
-        """Why a partition has not recovered yet; empty when it has.
+        """Return why a partition has not recovered yet, or an empty string if it has.
 
         It has when all replicas are in sync and equal, and `consumers` have read all records.
         `of_groups` says whether groups have committed its end."""

@@ -70,7 +70,7 @@ class Watch:
         """Called with (broker, request, response) for every reply that a broker sends."""
         self._replicas: dict[tuple[int, TopicPartition], ReplicaSeen] = {}
         self._stamps: dict[int, dict[Any, object]] = {}
-        """The last `stamp_of` each replica, by process."""
+        """The last `replica_fingerprint` of each replica, by process."""
         self._states: dict[TopicPartition, r.PartitionChanged] = {}
         self._topic_ids: Container[bytes] = ()
         self._images: dict[int, int] = {}
@@ -283,7 +283,7 @@ class Watch:
         return bytes(replica.topic_id) if replica is not None else UNKNOWN_TOPIC
 
     def _leaving(self, request: Message, response: Any, which: Asked) -> None:
-        """Check a reply of the process whose turn has just ended."""
+        """Check a response of the process whose turn has just ended."""
         self._turn_checks.check_response(self._at, request, response, which)
         for hook in self.response_hooks:
             hook(self._at, request, response)
@@ -421,7 +421,8 @@ def _producers(log: Any) -> dict[int, ProducerSeen]:
 
 
 def reader(log: Any, seen: ReplicaSeen) -> Read:
-    """Reads the batches of a replica, with their records if it is compacted."""
+    """Return a function that reads the batches of a replica, with their records if it is
+    compacted."""
     return lambda start, end: batches_of(log, start, end, has_keys=seen.is_compacted)
 
 

@@ -80,7 +80,7 @@ def alter_config(
 def _resource(
     kind: int, owner: str, names: list[str], value: str | None
 ) -> ic.AlterConfigsResource:
-    """Set these configs of a resource to one value, or delete them when that is None."""
+    """Build a resource that sets these configs to one value, or deletes them when that is None."""
     operation = int(value is None)
     configs = [
         ic.AlterableConfig(name=name, config_operation=operation, value=value) for name in names

@@ -4,7 +4,7 @@
           ^                             |
           '------ replies, timers ------'      requests and replies go into the history
 
-Group members, producers and transactional producers extend it. It can be killed, or stand still for
+Group members, producers and transactional producers extend it. It can be killed, or be paused for
 a while and then continue as if no time had passed.
 """
 
@@ -19,11 +19,11 @@ from kcluster.sim.scheduler import MS
 from kcluster.wire.codec.message import Message
 
 NO_END_MS = 1_000_000
-"""The timeout of requests. It never ends, because the state machine has its own timeouts."""
+"""The timeout of requests. It never expires, because the state machine has its own timeouts."""
 
 OnResponse = Callable[[Any, bool], Any]
-"""(response or None, is_old): called when the program handles a reply. Returns the reply that the
-state machine gets."""
+"""A callback that gets (response or None, is_old) when the program handles a response. It returns
+the response that the state machine gets."""
 
 
 class Core(Protocol):
@@ -45,7 +45,7 @@ class Application(Generic[C]):
         self._random = client.random
         self._tick_at_ms: int | None = None
         self._missed: list[Callable[[], None]] | None = None
-        """The replies that arrived while the process stands still; None while it runs."""
+        """The responses that have arrived while the process is paused; None while it runs."""
 
     @property
     def _now_ms(self) -> int:
@@ -62,22 +62,22 @@ class Application(Generic[C]):
         """Handle the results of the state machine. Called after each event."""
 
     def _observe(self, outgoing: Outgoing) -> OnResponse:
-        """Called when a request is sent."""
+        """Observe a request that is being sent, and return the callback for its response."""
         return lambda response, is_old: response
 
     def _is_old(self, outgoing: Outgoing) -> bool:
-        """Whether the reply that arrives now may show an old state: another broker has become the
+        """Whether the response that arrives now may be stale, because another broker has become the
         coordinator."""
         return False
 
     def _late_ms(self, request: Message) -> int:
-        """How late a request leaves, see `Call.late_ms`."""
+        """Return how long the request is delayed before it is sent: see `Call.late_ms`."""
         return 0
 
     # --- the process ------------------------------------------------------------------------
 
     def die(self) -> None:
-        """End the process with SIGKILL."""
+        """Kill the program, as SIGKILL does."""
         self.client.cluster.note(f"{self.client.name} dies")
         self.core = None
         self.client.hang_up()
@@ -87,7 +87,7 @@ class Application(Generic[C]):
         self.client.cluster.note(f"{self.client.name} stands still")
 
     def _wake(self) -> None:
-        """Continue after standing still: the missed replies come last."""
+        """Resume after a pause. Timers run first, and then the responses that arrived meanwhile."""
         self.client.cluster.note(f"{self.client.name} goes on")
         missed, self._missed = self._missed or [], None
         self._tick()

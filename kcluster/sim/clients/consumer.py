@@ -125,7 +125,8 @@ class Consumer:
             yield Sleep(RETRY_BACKOFF_MS)
 
     def _list_offset(self, leader: int, timestamp: int) -> Generator[Step, Any, int]:
-        """Returns -1 when the request fails."""
+        """Request the offset for a timestamp with ListOffsets. Returns -1 when the request
+        fails."""
         wanted = lo.ListOffsetsPartition(partition_index=self.tp.partition, timestamp=timestamp)
         topic = lo.ListOffsetsTopic(name=self.tp.topic, partitions=[wanted])
         response = yield Call(leader, lo.ListOffsetsRequest(replica_id=-1, topics=[topic]), 7)

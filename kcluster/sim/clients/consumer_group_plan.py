@@ -12,7 +12,7 @@ from kcluster.core.coordinators.groups.consumer.assignors import UNIFORM
 
 @dataclass(frozen=True, slots=True)
 class ConsumerGroupPlan:
-    """One group, as drawn from the seed."""
+    """The randomly chosen properties of one group of the consumer protocol."""
 
     group: str
     members: int
@@ -25,7 +25,7 @@ class ConsumerGroupPlan:
     has_pattern: bool
     """Whether members subscribe with a regular expression."""
     restless: float
-    """The chance that a member leaves, dies or stands still."""
+    """The chance that a member leaves, dies or is paused."""
 
     @staticmethod
     def draw(group: str, choice: Random) -> ConsumerGroupPlan:

@@ -1,7 +1,7 @@
 """Simulated members of a consumer group, with the state machine that `kcluster consume -g` runs.
 
 A member takes a few records at a time, and marks them as processed a little later. By chance it
-leaves, joins again, is killed, or stands still for a while and then continues as if it still had
+leaves, joins again, is killed, or is paused for a while and then continues as if it still had
 its partitions. After `settle`, all members join and stay.
 """
 
@@ -57,13 +57,13 @@ GROUP_SETTINGS = {
 
 @dataclass(frozen=True, slots=True)
 class GroupPlan:
-    """One group of the classic protocol, as drawn from the seed."""
+    """The randomly chosen properties of one group of the classic protocol."""
 
     group: str
     members: int
     assignor: str
     restless: float
-    """The chance that a member leaves, dies or stands still, each time that it may."""
+    """The chance that a member leaves, dies or is paused, each time that it may."""
 
     @staticmethod
     def draw(group: str, choice: Random) -> GroupPlan:
@@ -118,7 +118,7 @@ class Coordinators:
 
 
 class RemovalsAfterPauses:
-    """Checks that a group coordinator which stood still removes no member too early. It received no
+    """Checks that a group coordinator which was paused removes no member too early. It received no
     heartbeats in that time, so it must wait for at least the shortest session timeout."""
 
     LEAST_MS = int(GROUP_SETTINGS["group.min.session.timeout.ms"])
@@ -126,7 +126,7 @@ class RemovalsAfterPauses:
     def __init__(self, cluster: SimCluster) -> None:
         self._cluster = cluster
         self._resumed_ms: dict[int, int] = {}
-        """When each broker continued after it had stood still."""
+        """When each broker continued after a pause."""
         self._follows_expiry = False
         """Whether the last trace was of an expired session. Its rebalance is traced next."""
         cluster.listeners.append(self._traced)
@@ -227,7 +227,7 @@ class GroupMember(Application[GroupConsumerCore]):
         super().die()
 
     def _wake(self) -> None:
-        """Continue after standing still: first with the records, then with the missed replies."""
+        """Resume after a pause: finish the records first, and then handle the missed responses."""
         assert self.core is not None
         self.core.done(self._taken)
         self._taken.clear()
@@ -285,11 +285,12 @@ class GroupMember(Application[GroupConsumerCore]):
         return self._coordinators.is_deposed(broker_id, self.plan.group)
 
     def _record_assignment(self, event: Assigned) -> None:
-        """Partitions were assigned. In the classic protocol, `_record_response` records them from
-        SyncGroup."""
+        """Record newly assigned partitions in the history. The classic protocol does nothing here,
+        because `_record_response` records them from SyncGroup."""
 
     def _record_revocation(self, partitions: Sequence[TopicPartition]) -> None:
-        """Partitions were revoked. The classic protocol has no checks that need this."""
+        """Record revoked partitions in the history. The classic protocol does nothing here, because
+        none of its checks needs this."""
 
     def _group_partition(self, tp: TopicPartition) -> GroupPartition:
         return self.plan.group, tp
@@ -441,7 +442,7 @@ class GroupLoad:
             yield Sleep(client.random.randint(20, 300))
 
     def audit(self, client: SimClient) -> Task:
-        """Fetch the committed offsets at the end of the simulation, until there is a reply."""
+        """Fetch the committed offsets at the end of the simulation, until there is a response."""
         for group in self.groups:
             while not (yield from self._fetch_offsets(client, group)):
                 yield Sleep(RETRY_BACKOFF_MS)

@@ -2,11 +2,12 @@
 
 A client runs *tasks*. A task is a generator that yields what it waits for, and gets the result:
 
-    response = yield Call(broker, request, version)     the reply, or None when there was none
-    responses = yield [Call, Call, ...]                 several requests on one connection
-    yield Sleep(100)                                    100 ms of simulated time
+    response = yield SimRequest(broker, request, version)    None when there was no response
+    responses = yield [SimRequest, ...]                      several requests on one connection
+    yield Sleep(100)                                         100 ms of simulated time
 
-When a reply does not arrive in time, the client closes the connection, as Kafka's own clients do.
+When a response does not arrive in time, the client closes the connection, as Kafka's own clients
+do.
 """
 
 from __future__ import annotations
@@ -50,8 +51,8 @@ class Call:
     has_response: bool = True
     """False for Produce with acks=0."""
     late_ms: int = 0
-    """If not 0, the client gives the connection up before the request has left it. The broker
-    receives the request after this time, and the client no reply."""
+    """If not 0, the client closes the connection while the request is still in transit. The broker
+    receives the request after this time, and the client gets no response."""
 
 
 @dataclass(slots=True)
@@ -288,7 +289,8 @@ class _Batch:
 
 @dataclass(slots=True)
 class Producer:
-    """A plain producer that writes to one partition. `writer.Writer` has kcluster's own client.
+    """A plain producer that writes to one partition. `writer.SimTopicWriter` uses kcluster's own
+    client.
 
     An idempotent producer has several requests open at a time, and repeats each of them until it is
     stopped. Any other producer sends each record once."""

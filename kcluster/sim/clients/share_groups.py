@@ -38,9 +38,10 @@ LIMITS: Final = {
 }
 """The values that a seed may have. Some are lower than users may configure."""
 PLAIN_GROUPS: Final = 2
-"""So many groups have no dead-letter topic. All further ones have."""
+"""The number of groups without a dead-letter topic. All further groups have one."""
 EMPTY_WITHIN_MS: Final = 3_000
-"""How long the administrator tries. That is enough for the sessions of all members to expire."""
+"""How long the administrator retries a change. That is enough for the sessions of all members to
+expire."""
 
 
 class ShareLoad:
@@ -60,8 +61,8 @@ class ShareLoad:
         self._watch: ShareWatch
 
     def settings(self, min_isr: str) -> dict[str, str]:
-        """The settings of brokers. Without share groups, they would only change the course of other
-        load."""
+        """Return the broker settings for share groups, or none without such groups, because the
+        settings would only change how the other load runs."""
         if not self.plans:
             return {}
         limits = dict(zip(LIMITS, map(str, self._limits), strict=True))
@@ -135,7 +136,8 @@ class ShareLoad:
         members: list[ShareMember],
         partitions: Callable[[], list[TopicPartition]],
     ) -> Task:
-        """Send the members away, make a change, and let them come back, again and again."""
+        """Repeatedly stop the members, reset or delete offsets or the group, and restart the
+        members."""
         while True:
             yield Sleep(client.random.randint(500, 5000))
             if client.is_stopped:

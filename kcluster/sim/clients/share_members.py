@@ -1,8 +1,8 @@
 """Simulated members of a share group, with the state machine of `ShareConsumer`.
 
-A member accepts, releases, rejects and renews records, or keeps them until their lock has ended. By
-chance it closes, is killed, stands still, or loses a connection of which the broker learns late.
-When it is settled, it stays and works quickly.
+A member accepts, releases, rejects and renews records, or keeps them until their lock has expired.
+By chance it closes, is killed, is paused, or loses a connection of which the broker learns late.
+When the faults have ended, it stays and works quickly.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ KINDS: Final = (AcknowledgeType.RELEASE, AcknowledgeType.REJECT, AcknowledgeType
 MOST_RECORDS: Final = 500
 """The largest number of records that a member asks for in one fetch."""
 POISON: Final = 37
-"""One of so many records is released by every member, until it is archived."""
+"""Every n-th record is a poison pill: each member releases it, until it is archived."""
 
 
 @dataclass(frozen=True, slots=True)
 class SharePlan:
-    """One share group, as drawn from the seed."""
+    """The randomly chosen properties of one share group."""
 
     group: str
     terms: Terms
@@ -45,7 +45,8 @@ class SharePlan:
     def draw(
         group: str, choice: Random, limits: tuple[int, int, int], has_dead_letters: bool
     ) -> SharePlan:
-        """`limits` are the first three fields of `Terms`, which all groups have in common."""
+        """Choose the properties of a group at random. `limits` are the first three fields of
+        `Terms`, which all groups have in common."""
         return SharePlan(
             group,
             Terms(*limits, choice.random() < 0.6, choice.random() < 0.5, has_dead_letters),
@@ -91,7 +92,7 @@ class ShareMember(Application[ShareConsumerCore]):
             yield Sleep(chance.randint(50, 1500))
 
     def go_away(self) -> None:
-        """Leave the group in some way, and stay away until `come_back`."""
+        """Close, kill or pause the member, and keep it inactive until `resume_membership`."""
         self._is_away = True
         if self.core is not None and self._missed is None:
             self._stop()

@@ -42,7 +42,7 @@ class StreamsLoad(GroupLoad):
     """One streams group. Its `members` are the classic ones from before the migration."""
 
     def __init__(self, watch: Watch, group: str, reached: Counter[str]) -> None:
-        """`reached` counts the rare states of `rare`."""
+        """`reached` counts the rare states of `rare_states`."""
         self._choice = choice = watch.cluster.random(f"streams group {group}")
         self._inputs = {"0": f"{group}-input", "1": f"{group}-repartition"}
         self._partitions = choice.choice([2, 3, 4])

@@ -1,7 +1,7 @@
 """A simulated program that writes in transactions, with the state machine of kcluster's own client.
 
-It ends when its producer cannot go on, usually because it was fenced. Every response of a broker is
-checked: an error needs a reason.
+It exits when its producer cannot continue, usually because it was fenced. Every response of a
+broker is checked: an error needs a reason.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ FOR_EVER_MS: Final = 1_000_000
 
 @dataclass(frozen=True, slots=True)
 class TransactionPlan:
-    """What the producers of a transactional id do, as drawn from the seed."""
+    """The randomly chosen behaviour of the producers of one transactional id."""
 
     id: str
     partitions: tuple[TopicPartition, ...]
@@ -212,7 +212,8 @@ class TransactionalProducer(Producing):
             self.commits += 1
 
     def _read_input(self) -> Generator[Step, Any, None]:
-        """Continue where the last committed transaction has ended."""
+        """Fetch the committed input offset, to continue where the last committed transaction has
+        ended."""
         if self.core is None:
             return
         place = self.plan.partitions[0]
@@ -277,15 +278,16 @@ class TransactionalProducer(Producing):
         return on_response
 
     def _given(self, response: InitProducerIdResponse | EndTxnResponse) -> None:
-        """The response has the producer id and epoch for the next transaction."""
+        """Record the producer id and epoch that the response has for the next transaction."""
         producer = response.producer_id, response.producer_epoch
         self._owners.given(producer, self.client.name, self.client.cluster.scheduler.now_us)
         self.client.cluster.note(f"{self.client.name} is {producer}")
 
     @property
     def _may_be_fenced(self) -> bool:
-        """Whether there is a reason: another producer, or a transaction that lasts too long. A new
-        coordinator compares the start of the transaction with its own clock."""
+        """Whether this producer may have been fenced for a valid reason: another producer, or a
+        transaction that lasts too long. A new coordinator compares the start of the transaction
+        with its own clock."""
         return (
             self.has_rival
             or self.client.cluster.ahead_ms > 0

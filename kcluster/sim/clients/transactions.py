@@ -79,8 +79,8 @@ class TransactionLoad:
         return Patch(transaction, "LAST_EPOCH", lambda was: self._last_epoch).applied()
 
     def settings(self, min_isr: str) -> dict[str, str]:
-        """The settings of brokers. Without transactions, they would only change the course of other
-        load."""
+        """Return the broker settings for transactions, or none without transactional ids, because
+        the settings would only change how the other load runs."""
         if not self.plans:
             return {}
         return TRANSACTION_SETTINGS | {MIN_ISR: min_isr, EXPIRATION: self._expiration_ms}
@@ -107,7 +107,8 @@ class TransactionLoad:
     def _producer(
         self, plan: TransactionPlan, make_client: Callable[[str], SimClient]
     ) -> TransactionalProducer:
-        """A new producer. It and the previous one with its id may fence each other."""
+        """Create a producer. It and the previous one with its transactional id may fence each
+        other."""
         if (before := self._latest.get(plan.id)) is not None:
             before.has_rival = True
         self._starts += 1
@@ -118,7 +119,8 @@ class TransactionLoad:
         return self._latest[plan.id]
 
     def _commit_once(self, plan: TransactionPlan, make_client: Callable[[str], SimClient]) -> Task:
-        """A late request of an earlier producer may fence the first one."""
+        """Start producers until one has committed a transaction. A late request of an earlier
+        producer may fence the first one."""
         commits = 0
         while not commits:
             producer = self._producer(plan, make_client)

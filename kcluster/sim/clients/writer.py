@@ -29,7 +29,7 @@ ANY_PARTITION = -1
 
 
 class Producing(Application[ProducerCore]):
-    """A program that sends records and notes them in the history."""
+    """A program that sends records and records them in the history."""
 
     _may_be_late: tuple[type[Message], ...] = (ProduceRequest,)
     """The kinds of requests that may arrive when the client has given them up."""
@@ -82,7 +82,8 @@ class Writer(Producing):
     """Writes to a topic until its client is stopped."""
 
     def __init__(self, client: SimClient, tp: TopicPartition, keys: int) -> None:
-        """By chance, it lets the state machine choose among all partitions."""
+        """Choose the settings at random, including whether the program writes only to `tp` or to
+        all partitions of its topic."""
         super().__init__(client)
         choice = self._random.choice
         self._tp = choice([tp, TopicPartition(tp.topic, ANY_PARTITION)])

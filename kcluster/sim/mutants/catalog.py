@@ -9,8 +9,8 @@ A mutant puts a historical bug back into the code. A simulation that runs with i
 
 The exit status is 1 when a mutant is never caught: then the simulation does not reach the
 situation, or the invariants are too weak. `BUGS` lists the bugs that broke each invariant in Kafka
-or another system. Each of them is one of the mutants, or stands in `INEXPRESSIBLE` with the reason
-why it cannot occur in kcluster.
+or another system. Each of them is one of the mutants, or is listed in `INEXPRESSIBLE` with the
+reason why it cannot occur in kcluster.
 """
 
 from __future__ import annotations
@@ -175,7 +175,7 @@ def is_effect(error: Exception) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Hunt:
-    """A search for a mutant, one seed after another."""
+    """The result of trying one seed after another until a simulation catches a mutant."""
 
     name: str
     seeds: int

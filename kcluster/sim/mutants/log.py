@@ -43,7 +43,8 @@ def _responds_copies_at_once(was: Any) -> Any:
 
 
 def in_general_way(change: Callable[[Any], Any]) -> tuple[Patch, Patch]:
-    """Changes how `produce.py` appends a batch, and lets it serve all requests."""
+    """Return patches that change how `produce.py` appends a batch, and turn off the fast path so
+    that this code serves all requests."""
     short_way = Patch(repeated_produce, "serve", always(False))
     return short_way, Patch(produce, "_append", change)
 

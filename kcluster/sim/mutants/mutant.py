@@ -45,7 +45,7 @@ class Mutant:
     breaks: str
     """Ids of invariants and rules in docs/internals/invariants.md, and names of anomalies."""
     bugs: tuple[str, ...]
-    """The bug reports of Kafka or other systems; empty for a bug that we thought of."""
+    """The bug reports of Kafka or other systems; empty for a bug that has no such report."""
     patches: tuple[Patch, ...]
     groups: int | None = None
     """How many classic consumer groups the simulation has. None: the seed decides."""

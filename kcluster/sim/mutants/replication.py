@@ -205,7 +205,7 @@ def _keeps_the_high_watermark_below(was: Any) -> Any:
 
 
 def _responds_as(error: ErrorCode, other: ErrorCode) -> Any:
-    """The leader handles the reply `error` as if it were `other`."""
+    """Return a change that makes the leader handle the error code `error` as if it were `other`."""
 
     def change(was: Any) -> Any:
         def decided(self: Any, proposal: Any, outcome: Any, now_ms: int) -> Any:

@@ -148,7 +148,8 @@ def _keeps_the_first_connection(was: Any) -> Any:
 
 
 def _confirming(fetch: Any) -> Any:
-    """Whether each fetch of this broker waits for a confirmation. A fetch has no room for it."""
+    """Return a dict that says for each fetch of this broker whether it waits for a confirmation.
+    The fetch itself has no attribute for that."""
     return vars(fetch._shares).setdefault("confirming", {})
 
 

@@ -41,7 +41,7 @@ def _stays_classic(was: Any) -> Any:
 
 
 def _lags_without_an_assignment(was: Any) -> Any:
-    """The time of an assignment is 0 when none was computed."""
+    """Make the assignment epoch lag when no assignment was computed, which its time of 0 shows."""
     return lambda group, epoch, at_ms: was(group, epoch if at_ms else max(epoch - 1, 1), at_ms)
 
 

@@ -42,7 +42,7 @@ class Target:
 
     @property
     def for_clients(self) -> connect.Target:
-        """The same cluster, as the clients of the library take it."""
+        """The address and security settings of this cluster, as the library's clients take them."""
         where = [address_text(*address) for address in self.addresses]
         return connect.Target(where, security=self.security)
 
@@ -59,7 +59,7 @@ class Plan:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """The results of one cluster."""
+    """The benchmark results of one cluster."""
 
     target: Target
     rounds: list[Round]
@@ -83,8 +83,8 @@ def mb_per_s(each: Round) -> float:
 
 
 def run(targets: list[Target], plan: Plan, progress: Callable[[str, Round], None]) -> list[Outcome]:
-    """Measure the targets, and return one outcome for each. `progress` is called after each round.
-    UsageError or ApiError if a cluster does not respond or refuses the load."""
+    """Measure the targets, and return one result for each. `progress` is called after each round.
+    Raises UsageError or ApiError if a cluster does not respond or refuses the load."""
     with ExitStack() as stack:
         loads = [stack.enter_context(writing(target, plan)) for target in targets]
         outcomes = [
@@ -129,7 +129,7 @@ def _configs(plan: Plan) -> dict[str, str]:
 
 
 def ratio(outcomes: list[Outcome]) -> float:
-    """Throughput of the first cluster, divided by that of the second."""
+    """Return the throughput of the first cluster, divided by that of the second."""
     first, second = outcomes
     return first.median(mb_per_s) / second.median(mb_per_s)
 

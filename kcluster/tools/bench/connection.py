@@ -22,7 +22,8 @@ Address = tuple[str, int]
 
 
 def connected(address: Address, security: ClientSecurity | None, timeout_s: float) -> socket.socket:
-    """A connection on which requests can be sent, with this timeout. UsageError if that fails."""
+    """Return a socket with this timeout that is ready for requests. Raises NotRunning if it cannot
+    connect."""
     try:
         if security is None:
             opened = socket.create_connection(address, CONNECT_S)

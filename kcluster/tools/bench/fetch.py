@@ -24,7 +24,7 @@ FETCH_BYTES: Final = 1 << 20
 """The default of `max.partition.fetch.bytes`."""
 
 _BATCH: Final = struct.Struct(">qi11xi")
-"""Of a record batch: base offset, length after this field, and last offset delta."""
+"""Three fields of a record batch: base offset, length after this field, and last offset delta."""
 
 
 class Reader:
@@ -65,7 +65,7 @@ class Reader:
         return Round(now - began, len(latencies), read, records, *percentiles_us(latencies))
 
     def _fetch(self, offset: int) -> memoryview:
-        """The response to a request for the records from `offset` on, without its length."""
+        """Fetch the records from `offset` on, and return the response without its length prefix."""
         partition = FetchPartition(fetch_offset=offset, partition_max_bytes=FETCH_BYTES)
         request = FetchRequest(
             max_wait_ms=0,

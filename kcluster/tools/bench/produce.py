@@ -51,7 +51,7 @@ class Load:
     acks: int = -1
     partitions: int = 1
     connections: int = 1
-    """For each partition."""
+    """Number of connections for each partition."""
     in_flight: int = 5
     """Maximum number of requests without a response, for each connection."""
     round_s: float = 3.0
@@ -61,7 +61,8 @@ class Load:
 
 @dataclass(frozen=True, slots=True)
 class Round:
-    """The result of a round. Latencies are in microseconds, from `sendmsg` to the response."""
+    """The result of one round of a benchmark. Latencies are in microseconds, from `sendmsg` to the
+    response."""
 
     seconds: float
     batches: int
@@ -80,8 +81,8 @@ class Round:
 
 
 def build(load: Load, seed: int = 0) -> tuple[list[bytearray], int]:
-    """Returns (batches, number of records in each). The values are random bytes, so that a file
-    system cannot compress them."""
+    """Build the batches to send, and return them with the number of records in each. The values are
+    random bytes, so that a file system cannot compress them."""
     generator = random.Random(seed)
     now_ms = int(time.time() * 1000)
 
@@ -166,7 +167,7 @@ class _ProduceConnection:
 
 
 class Connections:
-    """All connections of a benchmark to the leaders of its topic."""
+    """Sends record batches over its connections to the leaders of a topic, and times them."""
 
     def __init__(
         self,
@@ -262,8 +263,8 @@ def percentiles_us(latencies: list[float]) -> tuple[float, float]:
 
 
 def produce_head(topic: str, partition: int, acks: int, batch: bytearray) -> bytes:
-    """The bytes of a request before the batch, with the length prefix. The correlation id is always
-    0, because responses arrive in the order of the requests."""
+    """Return the bytes of a Produce request before the batch, with the length prefix. The
+    correlation id is always 0, because responses arrive in the order of the requests."""
     part = PartitionProduceData(index=partition, records=batch)
     data = TopicProduceData(name=topic, partition_data=[part])
     request = ProduceRequest(acks=acks, timeout_ms=TIMEOUT_MS, topic_data=[data])

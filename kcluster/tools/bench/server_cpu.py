@@ -14,8 +14,8 @@ from kcluster.world import process_table
 
 
 def find(brokers: Iterable[Address]) -> dict[Address, int]:
-    """The pid of each broker. Those that run on another machine, or belong to another user, are
-    left out."""
+    """Return the pid of each broker. Those that run on another machine, or belong to another user,
+    are left out."""
     import psutil  # noqa: PLC0415 - 36 ms
 
     try:

@@ -1,9 +1,9 @@
 """Compares two clusters with several workloads: `kcluster bench compare`.
 
-    warm-up     rounds in turns, until the throughput of both clusters stands still
-    workloads   for each: a topic on both clusters, then rounds in turns (A B A B ...)
+    warm-up     alternating rounds, until the throughput of both clusters is steady
+    workloads   for each: a topic on both clusters, then alternating rounds (A B A B ...)
 
-A JVM needs about a minute of load until its figures stand still, so a comparison with a cold one
+A JVM needs about a minute of load until its figures are steady, so a comparison with a cold one
 says little. Other work of the machine affects both clusters in the same way, because they take
 turns.
 """
@@ -27,7 +27,7 @@ from kcluster.tools.bench.produce import Load, Round
 
 STEADY_ROUNDS: Final = 5
 STEADY_SPREAD: Final = 0.1
-"""The throughput stands still when the last `STEADY_ROUNDS` differ by less than this part of their
+"""The throughput is steady when the last `STEADY_ROUNDS` differ by less than this part of their
 median."""
 
 ROUND_BYTES: Final = 64 << 20
@@ -35,10 +35,11 @@ ROUND_BYTES: Final = 64 << 20
 all writers for seconds (vm.dirty_ratio)."""
 
 ATTEMPTS: Final = 3
-"""How often a workload is begun when a cluster refuses a request in the middle."""
+"""How many times a workload is tried if a cluster refuses a request during it."""
 
 Figure = tuple[str, str, Callable[["Rounds"], list[float]]]
-"""(name, unit, value in each round)."""
+"""A metric of a workload: its name, its unit, and a function that returns its value in each
+round."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +52,7 @@ class Workload:
 
 @dataclass(slots=True)
 class Rounds:
-    """The rounds of one workload on one cluster."""
+    """The results of all rounds of one workload on one cluster."""
 
     rounds: list[Round] = field(default_factory=list)
     leader_us: list[float] = field(default_factory=list)
@@ -105,7 +106,8 @@ class MeasuredCluster:
 
     @contextmanager
     def ready(self, workload: Workload) -> Iterator[Callable[[Rounds], Round]]:
-        """Prepare a workload. Yields a function that adds one round to `Rounds`."""
+        """Prepare a workload, and yield a function that runs one round and adds it to
+        `Measurements`."""
         load = workload.load
         with ExitStack() as stack:
             writer = stack.enter_context(writing(self.target, Plan(load)))
@@ -135,13 +137,13 @@ class MeasuredCluster:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """One figure of one workload, as medians over the rounds."""
+    """One metric of one workload on both clusters, as medians over the rounds."""
 
     workload: str
     figure: str
     unit: str
     values: tuple[float | None, ...]
-    """For each cluster; None where it could not be measured."""
+    """The median of each cluster, or None where it could not be measured."""
     spreads: tuple[float, ...]
     """(highest - lowest) / median, for each cluster."""
 

@@ -14,7 +14,8 @@ The whole copy
 
 Records
     records       `RecordCopy` copies, translates and compares the records of all topics
-    partition     copies one partition; `beginning` chooses its first offset, `reading` reads and
+    partition     copies one partition; `start_offsets` chooses its first offset, `reading` reads
+                  and
                   selects records, and `packing` makes the batches for the target
     checkpoints   the offsets that are saved in the target; `resuming` continues from them
     translation   finds the target's offset for one of the source

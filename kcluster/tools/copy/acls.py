@@ -21,11 +21,12 @@ AT_ONCE: Final = 1000
 """How many ACLs one request creates."""
 
 USERS_MS: Final = 5_000
-"""How long a cluster has to name its users."""
+"""How long to wait for a cluster's list of SCRAM users."""
 
 
 def read(admin: Admin) -> list[Acl]:
-    """All ACLs of a cluster. Raises ApiError if it has no authorizer, or denies this user."""
+    """Return all ACLs of a cluster. Raises ApiError if it has no authorizer, or denies this
+    user."""
     return admin.describe_acls()
 
 
@@ -41,7 +42,8 @@ def write(target: Admin, acls: list[Acl]) -> list[str]:
 
 
 def missing_users(source: Admin, target: Admin, acls: list[Acl]) -> list[str]:
-    """The SCRAM users of the source and the users in its ACLs, except those of the target."""
+    """Return the SCRAM users of the source and the users in its ACLs, except those of the
+    target."""
     named = {acl.principal.removeprefix(USER_PREFIX) for acl in acls} - {"*", "ANONYMOUS"}
     return sorted((named | _scram_users(source)) - _scram_users(target))
 

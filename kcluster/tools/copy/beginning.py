@@ -18,10 +18,12 @@ CANDIDATES_MAX: Final = 200_000
 
 
 def begin(new: list[PartitionCopy], first: PartitionCopy) -> Operation[None]:
-    """Give pairs to the partitions in `new` that have none. `first` is partition 0 of their topic.
+    """Choose where the partitions in `new` start, and save a first checkpoint for those that have
+    none. `first` is partition 0 of their topic.
 
-    Its pairs are saved last. So if it has some, the choice is complete, and partitions without
-    pairs were added to the topic later."""
+    Its checkpoint is saved last. So if it has one, the choice is complete, and partitions without
+    one were added to the topic later.
+    """
     yield from together([each.guarded(each.open()) for each in new])
     usable = [each for each in new if each.stopped is None]
     selection = first.task.selection
@@ -53,7 +55,7 @@ def _first_since(copy: PartitionCopy, since_ms: int | None) -> Operation[int]:
 
 
 class _Backwards:
-    """The wanted records of a partition, from its end to `start`."""
+    """Reads the selected records of a partition backwards, from its end to `start`."""
 
     def __init__(self, copy: PartitionCopy, start: int, rule: Rule, size: int) -> None:
         self.found: deque[tuple[int, int]] = deque(maxlen=size)
@@ -77,8 +79,8 @@ class _Backwards:
 def _last(
     copies: list[PartitionCopy], starts: list[int], rule: Rule, count: int
 ) -> Operation[list[int]]:
-    """The offsets from which the partitions together have `count` wanted records. It goes back from
-    their ends, each time in the partition whose record is the newest."""
+    """Return the offsets from which the partitions together have `count` wanted records. It goes
+    back from their ends, each time in the partition whose record is the newest."""
     if count >= sum(each.end - start for each, start in zip(copies, starts, strict=True)):
         return starts
     size = max(min(2 * count, CANDIDATES_MAX) // len(copies), 16)

@@ -1,4 +1,5 @@
-"""Pairs of offsets, which say how far a partition has been copied, and where its records are.
+"""Checkpoints are pairs of a source and a target offset. They say how far a partition has been
+copied, and where its records are.
 
 A pair (s, t) says that the copied records below the source's offset s are exactly those below the
 target's offset t. It stays true forever, so an old pair is as safe as a new one. The pairs of a
@@ -32,7 +33,8 @@ def fingerprint(data: bytes) -> str:
 
 
 class Origin(msgspec.Struct, frozen=True, array_like=True):
-    """Fingerprints of what has to stay the same for a copy to go on."""
+    """Hashes of the source topic, the target topic and the options. A copy resumes only if they are
+    unchanged."""
 
     source: str
     target: str
@@ -51,7 +53,7 @@ class Pairs(msgspec.Struct, omit_defaults=True):
 
     @staticmethod
     def parse(text: str | None) -> Pairs | None:
-        """Read the result of `text`. Returns None for a text that no copy has written."""
+        """Parse the result of `to_json`. Return None for a string that no copy has written."""
         try:
             pairs = msgspec.json.decode(text or "", type=Pairs)
         except msgspec.DecodeError:
@@ -63,19 +65,20 @@ class Pairs(msgspec.Struct, omit_defaults=True):
 
     @property
     def source(self) -> int:
-        """The next offset to read."""
+        """The next offset to read from the source."""
         return self.sources[-1]
 
     @property
     def target(self) -> int:
-        """The offset that the next record gets."""
+        """The offset that the next record gets in the target."""
         return self.targets[-1]
 
     @property
     def producer_id(self) -> int:
-        """Each process computes the same id, and counts `sequence` in offsets of the target. So the
-        broker accepts only one batch for each offset, whichever process sends it (KIP-98). An id
-        from InitProducerId would differ between two processes that begin at the same time."""
+        """The producer id with which the copy writes to this partition. Each process computes the
+        same id, and counts `sequence` in offsets of the target. So the broker accepts only one
+        batch for each offset, whichever process sends it (KIP-98). An id from InitProducerId would
+        differ between two processes that begin at the same time."""
         return FIRST_PRODUCER_ID + self.targets[0]
 
     @property
@@ -83,7 +86,8 @@ class Pairs(msgspec.Struct, omit_defaults=True):
         return (self.target - self.targets[0]) & 0x7FFFFFFF
 
     def advance(self, source: int, target: int) -> None:
-        """Add a pair. Beyond PAIRS_MAX, remove the one whose neighbours are closest together."""
+        """Add a checkpoint with these source and target offsets. Beyond PAIRS_MAX, remove the one
+        whose neighbours are closest together."""
         sources, targets = self.sources, self.targets
         assert 0 <= target - self.target <= source - self.source
         if source == self.source:
@@ -97,12 +101,14 @@ class Pairs(msgspec.Struct, omit_defaults=True):
             del sources[index], targets[index]
 
     def around(self, source: int) -> tuple[int, int, int, int]:
-        """The pair at or before this offset, and the pair after it: (s, t, next s, next t)."""
+        """Return the checkpoints before (or at) and after this source offset, as (source, target,
+        next source, next target)."""
         at = bisect_right(self.sources, source)
         return self.sources[at - 1], self.targets[at - 1], self.sources[at], self.targets[at]
 
     def target_at_most(self, source: int) -> int:
-        """The copied records below this offset of the source are below the result in the target."""
+        """Return a target offset below which all records lie that were copied from below this
+        source offset."""
         if source >= self.source:
             return self.target
         before, target, _, target_after = self.around(source)

@@ -41,7 +41,8 @@ class _Cursor:
         return self.excused < self.reader.absent
 
     def fill(self, *, decodes: bool) -> Operation[None]:
-        """Get records, or without `decodes` at least a batch. At the end there is neither."""
+        """Load the next records, or without `decodes` at least the next batch. At the end of the
+        partition there is neither."""
         while not self.records:
             if (part := next(self._parts, None)) is not None:
                 self.records, self._digests = deque(part), None
@@ -94,7 +95,8 @@ class Comparison:
         keys. A later tombstone in the target removes its key."""
 
     def run(self) -> Operation[None]:
-        """Raises Stopped with the first difference."""
+        """Compare the source's records with the target's, and raise `Stopped` at the first
+        difference."""
         copy = self._copy
         source = _Cursor(copy.read_source(self._first, self._first + self.total))
         target = _Cursor(copy.read_target(self._pairs.targets[0], self._target_end))
@@ -137,7 +139,8 @@ class Comparison:
             )
 
     def _note_removed(self, record: Record, log_start: int) -> Operation[None]:
-        """The source has removed this record of the target, by retention or by compaction."""
+        """Remember the key of a target record that the source's compaction has removed. Records
+        removed by retention are ignored."""
         if record.key is None or record.offset < self._pairs.target_at_most(log_start):
             return
         if record.value is None:

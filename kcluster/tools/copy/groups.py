@@ -24,7 +24,7 @@ HAS_MEMBERS: Final = "it has members in the target, so its offsets there stay as
 
 
 class Offsets(msgspec.Struct):
-    """What a group has committed in the source."""
+    """The offsets and metadata that a group has committed in the source cluster."""
 
     offsets: dict[TopicPartition, int] = {}
     metadata: dict[TopicPartition, str] = {}
@@ -45,7 +45,8 @@ class GroupResult(msgspec.Struct):
 
 
 def read(source: Admin, topics: Container[str]) -> dict[str, Offsets]:
-    """The offsets in these topics by group, and with a note the groups of which that is not known.
+    """Return each group's committed offsets in these topics. A group whose offsets cannot be read
+    has a note.
 
     Raises ApiError when this user may describe none of the listed groups."""
     listed = [each for each in source.groups() if each.group != GROUP and each.type != SHARE]
@@ -82,8 +83,9 @@ def read(source: Admin, topics: Container[str]) -> dict[str, Offsets]:
 
 
 def share_groups(source: Admin, topics: Container[str]) -> list[str]:
-    """The share groups that read one of these topics, or whose topics are not known. They are not
-    copied, because Kafka does not tell which records after the start offset are accepted."""
+    """Return the share groups that read one of these topics, or whose topics are not known. They
+    are not copied, because Kafka does not tell which records after the start offset are
+    accepted."""
     listed = [each for each in source.groups() if each.type == SHARE]
     found = source.do(starts_by_listed(listed))
     return [
@@ -151,8 +153,9 @@ def _commit_with_metadata(
     offsets: Mapping[TopicPartition, int],
     metadata: Mapping[TopicPartition, str],
 ) -> list[TopicPartition]:
-    """Returns the partitions that were committed without their metadata, because it is too large.
-    A coordinator refuses all of them if the group has members."""
+    """Commit offsets with their metadata. Return the partitions that were committed without their
+    metadata, because it is too large. A coordinator refuses all of them if the group has
+    members."""
     try:
         if offsets:
             target.commit(group, offsets, share=False, metadata=metadata)

@@ -37,7 +37,8 @@ class Packed:
     """The source's offset after its last record."""
 
     def signed(self, producer_id: int, sequence: int) -> bytearray:
-        """The batch as this producer sends it, outside of any transaction."""
+        """Return the batch with this producer id and sequence number in its header, outside of any
+        transaction."""
         old, batch = read_header(self.data), bytearray(self.data)
         HEADER.pack_into(
             batch, 0, 0, len(batch) - LENGTH_OVERHEAD, -1, MAGIC, 0,
@@ -50,14 +51,14 @@ class Packed:
 
 class Packer:
     def __init__(self, bytes_max: int) -> None:
-        """Only a batch with a single record is larger than `bytes_max`."""
+        """Build batches of at most `bytes_max`. Only a batch with a single record can be larger."""
         self._bytes_max = bytes_max
         self._builder = BatchBuilder()
         self._compression = Compression.NONE
         self._after = 0
 
     def add(self, batch: Batch, *, is_last: bool) -> Iterator[Packed]:
-        """The batches that are complete with this one."""
+        """Add a batch of the source, and yield the batches for the target that are now complete."""
         header = batch.header
         is_alone = is_last and not self._builder.count
         fits = header.size <= self._bytes_max

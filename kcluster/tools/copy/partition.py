@@ -55,10 +55,10 @@ class PartitionCopy:
     ) -> None:
         self.source, self.target, self.task = source, target, task
         self.turns = turns
-        """All partitions share it, and use it while they have records in memory."""
+        """The semaphore that all partitions share. Each holds it while it has records in memory."""
         self.tp = TopicPartition(task.name, index)
         self.pairs: Pairs | None = None
-        """The pairs are None until they are loaded, or until the copy has begun."""
+        """The checkpoints, or None until they are loaded or the copy has begun."""
         self.translated: dict[int, int] = {}
         """The last offsets that were translated by reading, as further pairs."""
         self.start = self.end = 0
@@ -102,7 +102,8 @@ class PartitionCopy:
         return self.is_held_back and self.source.now_ms < (self._waits_until_ms or 0)
 
     def guarded(self, operation: Operation[object]) -> Operation[None]:
-        """Run an operation that may stop this partition, while the others go on."""
+        """Run an operation. If it raises `Stopped`, only this partition stops, and the others go
+        on."""
         try:
             yield from operation
         except Stopped as stopped:
@@ -118,7 +119,8 @@ class PartitionCopy:
     # --- before the first record
 
     def check(self) -> Operation[None]:
-        """Only read, and raise Stopped if the target has records that are not of this copy."""
+        """Raise `Stopped` if the target has records that this copy did not write. This writes
+        nothing."""
         if (yield from self._is_target_empty()):
             return
         yield from self._load(is_empty=False)
@@ -127,14 +129,15 @@ class PartitionCopy:
         yield from self.turns.run(resuming.unsaved_records(unsaved, self.pairs))
 
     def open(self) -> Operation[None]:
-        """Find the ends of the source, and the pairs of an earlier run."""
+        """Read the start and end offsets of the source, and the checkpoints of an earlier run."""
         self._high_watermark = (yield self.source.ask(LIST, self.tp, LATEST)).offset
         self.start = (yield self.source.ask(LIST, self.tp, EARLIEST)).offset
         self.end = (yield self.source.ask(LIST_COMMITTED, self.tp, LATEST)).offset
         yield from self._load(is_empty=(yield from self._is_target_empty()))
 
     def begin(self, start: int, since_ms: int | None) -> Operation[None]:
-        """Save the first pair. No record is written before it."""
+        """Save the source and target offsets at which the copy begins. No record is written before
+        that."""
         self.pairs = Pairs(self._origin(), [start], [self._target_end], since_ms)
         self._saved = (-1, -1)
         yield from self._save()
@@ -149,7 +152,8 @@ class PartitionCopy:
         return bool(start >= self._target_end)
 
     def _load(self, *, is_empty: bool) -> Operation[None]:
-        """Take the saved pairs if they are of this copy. Others count only if there are records."""
+        """Load the saved checkpoints if they belong to this copy. Otherwise raise `Stopped`, unless
+        the target is empty."""
         saved = Pairs.parse((yield self.target.ask(LOAD, self.tp)).metadata)
         origin = self._origin()
         if saved is not None and saved.origin == origin:
@@ -273,7 +277,8 @@ class PartitionCopy:
                 return
 
     def _write(self, pairs: Pairs, batches: Iterable[Packed]) -> Operation[bool]:
-        """Returns False if the copy has to read again from the last pair."""
+        """Produce the batches to the target. Return False if the copy has to read again from the
+        last checkpoint."""
         for packed in batches:
             batch = packed.signed(pairs.producer_id, pairs.sequence)
             response = yield self.target.ask(PRODUCE, self.tp, batch)

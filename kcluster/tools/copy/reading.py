@@ -36,7 +36,8 @@ def digest(record: Record, *, has_time: bool = True) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """Which records are copied, and how they are changed. By default all, as they are."""
+    """Selects the records to copy, and changes them. By default, all records are copied
+    unchanged."""
 
     since_ms: int | None = None
     keys: frozenset[bytes] = frozenset()
@@ -48,7 +49,8 @@ class Rule:
         return Rule(since_ms, task.selection.keys, task.selection.sample, task.change)
 
     def apply(self, records: list[Record]) -> Iterator[list[Record]]:
-        """One part. If a record cannot be changed, the part ends there, and Stopped follows."""
+        """Yield the selected and changed records as one list. If a record cannot be changed, yield
+        those before it, and then raise `Stopped`."""
         if self.since_ms is not None:
             records = [each for each in records if each.timestamp >= self.since_ms]
         if self.keys:
@@ -113,13 +115,13 @@ class Reader:
         self._ahead: Future[Any] | None = None
 
     def batch(self) -> Operation[Batch | None]:
-        """The next batch with committed records; None at the end."""
+        """Return the next batch with committed records, or None at the end."""
         while (batch := next(self._batches, None)) is None and self.position < self.end:
             yield from self._fetch()
         return batch
 
     def records(self) -> Operation[list[Record]]:
-        """The next wanted records; none at the end."""
+        """Return the next selected records, or an empty list at the end."""
         while not (part := next(self._parts, None)):
             if part is None:
                 if (batch := (yield from self.batch())) is None:
@@ -194,7 +196,7 @@ def has_committed(
     cluster: SharedRequests, tp: TopicPartition, start: int, end: int
 ) -> Operation[bool]:
     """Whether there are committed records from `start`, the last stable offset, to before `end`.
-    An open transaction holds them back from the readers above."""
+    An open transaction holds them back from read_committed readers."""
     producers = set()
     while (
         start < end and not (part := (yield cluster.ask(FETCH_UNCOMMITTED, tp, start))).error_code

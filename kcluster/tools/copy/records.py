@@ -29,7 +29,7 @@ from kcluster.tools.copy.translation import translate
 from kcluster.wire.records.batches import Record
 
 TURNS: Final = 16
-"""So many partitions at a time have records in memory. Each has up to two fetch responses, one
+"""How many partitions may have records in memory at a time. Each has up to two fetch responses, one
 decoded part of a batch and one batch for the target."""
 
 FINISH_MS: Final = 10_000
@@ -89,7 +89,8 @@ class RecordCopy:
 
     @property
     def gaps(self) -> list[Finding]:
-        """What the source has deleted before it was copied, in this run or an earlier one."""
+        """The partitions in which the source deleted records before they were copied, in this run
+        or an earlier one."""
         return [
             Finding(
                 tp,
@@ -116,7 +117,8 @@ class RecordCopy:
     # --- what it does
 
     def foreign(self) -> list[Finding]:
-        """The partitions of the target with records that this copy has not written. Only reads."""
+        """Return the target's partitions that have records which this copy did not write. This
+        writes nothing."""
         self._wait(self._refresh_metadata())
         copies = [
             self._new_copy(task, index)
@@ -127,8 +129,8 @@ class RecordCopy:
         return [each.stopped for each in copies if each.stopped]
 
     def sample(self, on_record: Callable[[str, Record], object]) -> None:
-        """Only read the oldest and the newest records of some partitions of each topic that has
-        masks, and pass each one on with its topic."""
+        """Call `on_record` with the topic and the record, for the oldest and newest records of some
+        partitions of each masked topic. This writes nothing."""
         self._wait(self._refresh_metadata())
         for task in filter(lambda task: task.change, self._tasks):
             self._wait(sample(self._turns, self._source, task, on_record))
@@ -159,7 +161,7 @@ class RecordCopy:
             self._starting = self._start(self._add_partitions())
 
     def finish(self) -> None:
-        """Stop reading, wait for the batches that are on their way, and save the pairs."""
+        """Stop reading, wait for the batches that are on their way, and save the checkpoints."""
         self._is_finished = self._source.gives_up = self._target.gives_up = True
         for each in self._copies.values():
             each.is_ending = True
@@ -168,8 +170,8 @@ class RecordCopy:
             self._turn(STEP_MS_MAX)
 
     def translate(self, offsets: Mapping[TopicPartition, int]) -> dict[TopicPartition, int]:
-        """For offsets of the source, the target's offsets of the first copied records at or after
-        them. An offset that the copy has not reached is left out, except after `finish` in a
+        """For offsets of the source, return the target's offsets of the first copied records at or
+        after them. An offset that the copy has not reached is left out, except after `finish` in a
         partition that was copied to its end: it then gives the end of the target."""
         found: dict[TopicPartition, int] = {}
 
@@ -186,7 +188,8 @@ class RecordCopy:
         return found
 
     def compare(self, on_progress: Callable[[Progress], object] = lambda _: None) -> list[Finding]:
-        """After `finish`: the first difference of each partition that is not stopped."""
+        """Compare both clusters after `finish`, and return the first difference of each partition
+        that is not stopped."""
         comparisons = {
             tp: Comparison(each)
             for tp, each in self._copies.items()

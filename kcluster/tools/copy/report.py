@@ -76,10 +76,10 @@ class Watcher:
         self._ends = ends
 
     def planned(self, plan: Plan) -> None:
-        """The copy calls this once, before it has written anything."""
+        """Receive the plan. The copy calls this once, before it has written anything."""
 
     def writing(self) -> contextlib.AbstractContextManager[object]:
-        """The copy is inside this context while it changes the target."""
+        """Return a context manager that the copy enters while it changes the target."""
         return contextlib.nullcontext()
 
     def copied(self, progress: Progress) -> None:
@@ -89,7 +89,7 @@ class Watcher:
         """The copy calls this while it compares both sides."""
 
     def note(self, problem: Problem) -> None:
-        """Something has happened that should be known before the end."""
+        """Receive a problem that the user should know of before the copy ends."""
 
     def wants_end(self) -> bool:
         """Once this is true, a copy that follows and has caught up completes. Any other copy saves

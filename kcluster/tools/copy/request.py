@@ -32,8 +32,8 @@ class Side:
     def of(
         name: str, security: ClientSecurity | str | None = None, registry: str | None = None
     ) -> Side:
-        """The cluster at "host:port,...", or the local one with this name. `registry` is a URL; the
-        registry of a local cluster is found without it."""
+        """Return the cluster at "host:port,...", or the local one with this name. `registry` is a
+        URL; the registry of a local cluster is found without it."""
         client = RegistryClient(registry) if registry else None
         if ":" in name:
             return Side(
@@ -44,7 +44,8 @@ class Side:
         )
 
     def hint(self, command: str) -> str:
-        """A command for this cluster, such as "topic ls"; "" if the options are not known."""
+        """Return a command such as "topic ls" with the options that select this cluster, or "" if
+        they are not known."""
         return f"kcluster {command} {self.options}" if self.options else ""
 
 

@@ -24,7 +24,7 @@ def written_by_others(offset: int) -> Stopped:
 
 
 def unsaved_records(target: Reader, pairs: Pairs) -> Operation[Counter[int]]:
-    """The digests of what the target has beyond the last pair."""
+    """Return the hashes of the records that the target has beyond the last checkpoint."""
     digests: Counter[int] = Counter()
     first, count = target.position, 0
     while batch := (yield from target.batch()):
@@ -40,7 +40,8 @@ def unsaved_records(target: Reader, pairs: Pairs) -> Operation[Counter[int]]:
 
 
 def resume(source: Reader, target: Reader, pairs: Pairs) -> Operation[None]:
-    """Add the pair for the end of the target. Both readers begin at the last pair."""
+    """Find the source offset that matches the end of the target, and add this checkpoint. Both
+    readers begin at the last checkpoint."""
     unsaved = yield from unsaved_records(target, pairs)
     count, kept = target.end - pairs.target, unsaved.total()
     if kept:
@@ -78,8 +79,9 @@ def _after_equal(source: Reader, unsaved: Counter[int], removed: int) -> Operati
 
 
 def _after_count(source: Reader, count: int) -> Operation[int]:
-    """The target has deleted all these records, so they can only be counted. Offsets that the
-    source lacks count too, so that no record is skipped that was not copied."""
+    """Return the source's offset after `count` records. The target has deleted all of them, so they
+    can only be counted. Offsets that the source lacks count too, so that no record is skipped that
+    was not copied."""
     while part := (yield from source.records()):
         for record in part:
             if count <= source.absent:

@@ -69,7 +69,8 @@ def copy_topics(
 
 
 def named_topics(source: Side, names: Sequence[str], here: list[Topic]) -> list[Topic]:
-    """The topics of `here` with these names. Raises UsageError for a missing or internal one."""
+    """Return the topics in `here` that have these names. Raises UsageError for a missing or
+    internal one."""
     known = {each.name: each for each in here}
     for name in names:
         if name not in known:
@@ -86,8 +87,9 @@ def named_topics(source: Side, names: Sequence[str], here: list[Topic]) -> list[
 
 
 class Copy:
-    """The constructor only reads, and makes the `plan`. Both it and `carry_out` raise UsageError
-    when a cluster cannot be reached or refuses a request."""
+    """One run of a copy between two clusters. The constructor only reads, and makes the `plan`.
+    Both it and `carry_out` raise UsageError when a cluster cannot be reached or refuses a
+    request."""
 
     def __init__(self, source: Side, target: Side, request: Request) -> None:
         self._from, self._to, self._request = source, target, request
@@ -163,8 +165,8 @@ class Copy:
     def _plan_topics(
         self, topics: list[Topic], there: dict[str, Topic], warnings: list[Problem]
     ) -> tuple[list[TopicPlan], list[Problem]]:
-        """The plans of these topics, and why some of them cannot be copied. Doubts about their
-        masks that do not refuse them are added to `warnings`."""
+        """Return the plans of these topics, and why some of them cannot be copied. Warnings about
+        their masks that do not refuse them are added to `warnings`."""
         plans = [self._topics.plan(each, there.get(each.name)) for each in topics]
         reasons = {each.name: each.refusal for each in plans if each.refusal}
         refusals = [Problem(name, text) for name, text in reasons.items()]
@@ -303,7 +305,8 @@ class Copy:
         return has_caught_up
 
     def _report_caught_up(self, records: RecordCopy) -> None:
-        """Users stop their programs when they read that all records are copied."""
+        """Tell the user that all records are copied, or which open transactions hold some back.
+        Users stop their programs when they read that all are copied."""
         held_back = records.held_back
         if new := {tp: at for tp, at in held_back.items() if (tp, at) not in self._held_back}:
             self._held_back.update(new.items())
@@ -329,7 +332,7 @@ class Copy:
         return len(self.plan.topics) > count
 
     def _add_new(self) -> None:
-        """Give the target the partitions and topics that the source has got."""
+        """Create in the target the partitions and topics that have been added to the source."""
         planned = {each.name: each for each in self.plan.topics}
         for topic in self._source.topics():
             plan = planned.get(topic.name)
@@ -423,8 +426,8 @@ class Copy:
             self._result.groups = groups.write(self._target, records.translate, now)
 
     def _close_topics(self) -> None:
-        """A topic with differences stays without retention: the target may have the only copy of
-        its records."""
+        """Give the copied topics their final settings. A topic with differences stays without
+        retention: the target may have the only copy of its records."""
         subjects = {each.subject for each in self._result.differences}
         for plan in self.plan.topics:
             if subjects.isdisjoint(f"{plan.name}-{index}" for index in range(plan.partitions)):

@@ -10,7 +10,8 @@ from kcluster.tools.copy.schemas import SchemaCopy
 
 
 class SchemaFollower:
-    """No other thread may use `schemas` during the `with` block."""
+    """Copies new schemas in a background thread during a `with` block. No other thread may use
+    `schemas` meanwhile."""
 
     def __init__(self, schemas: SchemaCopy | None, every_s: float) -> None:
         self._schemas, self._every_s = schemas, every_s

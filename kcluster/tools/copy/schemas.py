@@ -1,10 +1,10 @@
-"""Copies schemas from one registry to another, with their ids, versions and levels.
+"""Copies schemas from one registry to another, with their ids, versions and compatibility levels.
 
 A record names its schema by id, and a registry only takes a given id in the mode IMPORT. Each run
 compares both registries first, and writes only what the target lacks. So a run that was killed at
 any point can be repeated.
 
-What is left out stands in the plan. If a schema that the plan does not name cannot be read or is
+The plan lists what is left out. If a schema that the plan does not name cannot be read or is
 not stored, `carry_out` fails.
 """
 
@@ -43,7 +43,7 @@ class _Ended(Exception):
 
 
 class _Version(msgspec.Struct, frozen=True):
-    """What `Entry` lacks of the response for a version."""
+    """The fields of the registry's response for a schema version that `Entry` does not have."""
 
     id: int
     metadata: dict[str, Any] | None = None
@@ -60,13 +60,14 @@ class _Subject:
 
 
 class SchemaCopy:
-    """The constructor only reads. It, `carry_out` and `catch_up` raise UsageError, such as
-    `Refused` and `Unreachable`. A call waits for one of another thread to end."""
+    """Copies schemas between two registries. The constructor only reads. It, `carry_out` and
+    `catch_up` raise UsageError, such as `Refused` and `Unreachable`. A call waits for one of
+    another thread to end."""
 
     def __init__(
         self, source: RegistryClient, target: RegistryClient, topics: Sequence[str] | None
     ) -> None:
-        """Without `topics`, all subjects are copied."""
+        """Plan to copy the subjects of `topics`, or all subjects if it is None."""
         self._source, self._target, self._topics = source, target, topics
         self._lock = threading.Lock()
         self._is_ended: Callable[[], bool] = lambda: False
@@ -83,7 +84,7 @@ class SchemaCopy:
         self._planned = frozenset(self._notes)
 
     def lines(self) -> list[str]:
-        """What the plan says about schemas."""
+        """Return the lines about schemas for the plan of the copy."""
         if not self._wanted:
             return [*map(printable, self._notes)]
         count = sum(len(each.versions) for each in self._wanted.values())
@@ -159,7 +160,8 @@ class SchemaCopy:
         return chosen
 
     def _note_other_subjects(self) -> None:
-        """A subject with another name than `TOPIC-key` or `TOPIC-value` can serve any topic."""
+        """Note the skipped subjects that the topics may use. A subject with another name than
+        `TOPIC-key` or `TOPIC-value` can serve any topic."""
         rest = [name for name in self._names if name not in self._wanted and self._topics]
         if others := sorted(name for name in rest if not name.endswith(("-key", "-value"))):
             self._note(
@@ -168,8 +170,8 @@ class SchemaCopy:
             )
 
     def _changed(self, *, is_full: bool) -> dict[str, _Subject]:
-        """The chosen subjects and those to which they refer. Unless `is_full`, it leaves out those
-        whose versions are copied already."""
+        """Return the chosen subjects and those to which they refer. Unless `is_full`, it leaves out
+        those whose versions are copied already."""
         subjects: dict[str, _Subject] = {}
         names, seen = self._chosen(), set()
         listing, is_whole = self._listing(self._source) if names else ({}, False)
@@ -216,7 +218,8 @@ class SchemaCopy:
         return subject
 
     def _listing(self, registry: RegistryClient) -> tuple[_Listing, bool]:
-        """What a registry lists of its versions, and whether the list is known to be whole."""
+        """Return all schema versions that a registry lists, and whether the list is known to be
+        complete."""
         try:
             entries, is_whole = registry.pages(list[Entry], "/schemas?deleted=true")
         except RequestFailed as failure:
@@ -241,7 +244,8 @@ class SchemaCopy:
         return msgspec.structs.replace(entry, subject=subject, version=number)
 
     def _subject(self, registry: RegistryClient, name: str, listed: Iterable[int] = ()) -> _Subject:
-        """`listed` has numbers of versions that the subject is known to have."""
+        """Fetch a subject's versions and compatibility level. `listed` has version numbers that the
+        subject is known to have."""
         versions = self._numbers(registry, name)
         is_cut = bool(versions) and not versions.issuperset(listed)
         if is_cut:  # Confluent's registry has the setting `subject.version.search.default.limit`.
@@ -258,8 +262,8 @@ class SchemaCopy:
         return frozenset(registry.pages(list[int], path)[0] if numbers and is_paged else numbers)
 
     def _setting(self, registry: RegistryClient, route: str, subject: str | None) -> str | None:
-        """The own level ("config") or mode ("mode") of a subject, or that of the registry. It
-        is empty if this user may not read it."""
+        """Return a subject's own compatibility level (route "config") or mode (route "mode"), or
+        the registry's if `subject` is None. The result is empty if this user may not read it."""
         try:
             found = registry.find(dict[str, Any], "GET", subject_path(subject, route)) or {}
         except Refused as refusal:
@@ -299,13 +303,15 @@ class SchemaCopy:
         """Why the target cannot take the schemas with their ids. Then nothing is written."""
 
     def _is_missing(self, place: Place) -> bool:
-        """A version that only the target has soft-deleted is missing, too."""
+        """Whether the target lacks this version. A version that only the target has soft-deleted
+        counts as missing."""
         name, number = place
         found = self._found[name]
         return number not in (found.live if number in self._wanted[name].live else found.versions)
 
     def _levels_to_set(self) -> dict[str, str]:
-        """The level of the whole target also concerns other subjects, so it stays as it is."""
+        """Return the compatibility level to set for each subject. The target's global level stays
+        as it is, because it also applies to other subjects."""
         ours, theirs = (self._setting(x, "config", None) for x in (self._source, self._target))
         levels = {}
         for name, each in self._wanted.items():
@@ -438,7 +444,8 @@ class SchemaCopy:
         _unless(self._target, "PUT", path, {"mode": "IMPORT"}, Code.INVALID_MODE, 404, 405)
 
     def _end_import(self, subject: str, earlier: str | None) -> None:
-        """A subject that was in the mode IMPORT before was left so by a copy that was killed."""
+        """Restore the subject's earlier mode. If that was IMPORT, a killed copy left it so, and the
+        mode is removed."""
         path = subject_path(subject, "mode")
         if not earlier or earlier == "IMPORT":
             _unless(self._target, "DELETE", path, None, 404, 405)

@@ -63,8 +63,8 @@ OF_BROKERS: Final = frozenset(
 
 
 def final(source: Sequence[Config], defaults: Mapping[str, str], given: Values) -> Values:
-    """The settings that a topic has after the copy. `defaults` are those of the target, as far as
-    they are known, and `given` those of the user."""
+    """Return the settings that a topic has after the copy. `defaults` are those of the target, as
+    far as they are known, and `given` those of the user."""
     return {
         each.name: each.value
         for each in source
@@ -75,7 +75,7 @@ def final(source: Sequence[Config], defaults: Mapping[str, str], given: Values) 
 
 
 def during(last: Values, present: Mapping[str, str], given: Values) -> Values:
-    """The settings that a topic has while it is copied. `last` is the result of `final`, and
+    """Return the settings that a topic has while it is copied. `last` is the result of `final`, and
     `present` has the values that the topic has in the target, or would have by default."""
     values = {name: value for name, value in last.items() if name not in OPEN}
     # Old records may be larger than the source allows today.
@@ -91,8 +91,8 @@ def _value(values: Mapping[str, str], name: str) -> str | None:
 
 
 def unprotected(wanted: Mapping[str, str], actual: Mapping[str, str]) -> list[str]:
-    """The settings by which a topic with the values `actual` would clean up otherwise than with the
-    values `wanted`, so that it may lose records."""
+    """Return the names of the cleanup settings in which `actual` differs from `wanted` so that the
+    topic may lose records."""
     wanted = CLEANUP_DEFAULTS | {**actual, **wanted}
     actual = CLEANUP_DEFAULTS | {**actual}
     limits = [*RETENTION] if deletes(wanted) else []

@@ -24,7 +24,7 @@ class Selection:
 
 @dataclass(frozen=True, slots=True)
 class TopicTask:
-    """A topic that exists on both sides."""
+    """Says which records to copy of a topic that exists in both clusters, and how to mask them."""
 
     name: str
     selection: Selection = Selection()

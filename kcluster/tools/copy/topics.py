@@ -45,7 +45,8 @@ class TopicPlan(msgspec.Struct):
     partitions_before: int
     """How many the topic has in the target before the copy; 0 if it has to be created."""
     offsets: int = 0
-    """How many the source has. They are more than the records where a log has gaps or markers."""
+    """How many offsets the source has. They are more than the records where a log has gaps or
+    markers."""
     settings_during: Values = {}
     settings: Values = {}
     """What the topic gets when the copy is complete."""
@@ -60,14 +61,16 @@ class TopicPlan(msgspec.Struct):
 
 
 def is_internal(topic: Topic) -> bool:
-    """The topics that MirrorMaker 2 leaves out (DefaultTopicFilter), and that of a registry."""
+    """Whether a topic is internal: one that MirrorMaker 2 leaves out (DefaultTopicFilter), or that
+    of a schema registry."""
     name = topic.name
     is_marked = name.startswith("__") or name.endswith((".internal", "-internal"))
     return topic.is_internal or is_marked or name == "_schemas"
 
 
 def final_options(plan: TopicPlan) -> list[str]:
-    """The options of `kcluster topic alter` that give a topic the settings that come last."""
+    """Return the options of `kcluster topic alter` that give a topic its final cleanup and
+    timestamp settings."""
     late = [f"{name}={value}" for name, value in plan.settings.items() if name in settings.OPEN]
     words = [("-X", x) for x in late] + [("--delete-config", x) for x in plan.settings_reset]
     return [word for pair in words for word in pair]
@@ -79,7 +82,8 @@ class Topics:
         self._brokers = len(target.ids())
 
     def plan(self, topic: Topic, there: Topic | None) -> TopicPlan:
-        """What a topic of the source needs. `there` is the topic with its name in the target."""
+        """Plan the copy of a source topic. `there` is the topic with the same name in the target,
+        if it exists."""
         count, before = len(topic.partitions), len(there.partitions) if there else 0
         plan = TopicPlan(
             topic.name, topic.id, count, there.replication_factor if there else 0, before
@@ -238,7 +242,7 @@ class Topics:
     # --- writing
 
     def open(self, plan: TopicPlan) -> None:
-        """Give the target a topic that takes and keeps all records."""
+        """Create or alter the target's topic so that it accepts and keeps all records."""
         if not plan.partitions_before:
             self._target.create_topic(
                 plan.name, plan.partitions, plan.replicas, plan.settings_during
@@ -250,7 +254,7 @@ class Topics:
         self._target.do(_wait_for_leaders(plan))
 
     def grow(self, plan: TopicPlan, count: int) -> None:
-        """Give a topic the partitions that it has got in the source."""
+        """Add partitions to the target's topic until it has `count`, as in the source."""
         if len(self._target.topics([plan.name])[0].partitions) < count:
             self._target.add_partitions(plan.name, count)
         plan.partitions = count
@@ -287,8 +291,8 @@ class Topics:
         return notes, _unprotected(lacking, "has not taken") if lacking else ""
 
     def _lacking(self, plan: TopicPlan, names: list[str], refused: Container[str]) -> Values:
-        """Those of these final settings that protect records and are not in effect. A service may
-        also accept a setting and ignore it, so the settings are read again."""
+        """Return those of these final settings that protect records and are not in effect. A
+        service may also accept a setting and ignore it, so the settings are read again."""
         final = dict(plan.settings)
         if POLICY in plan.settings_reset and POLICY in self._defaults:
             final[POLICY] = self._defaults[POLICY]
@@ -325,7 +329,8 @@ def _unprotected(values: Values, verb: str) -> str:
 
 
 def _raise_if_temporary(error: ApiError) -> None:
-    """An error that has lasted until the request's timeout does not say what the target allows."""
+    """Raise the error if it is retriable. Such an error has lasted until the timeout, and does not
+    say what the target allows."""
     if error.code in RETRIABLE:
         raise error
 

@@ -21,8 +21,8 @@ NAMES_MS: Final = 5_000
 def findings(
     admin: Admin, side: Side, first_offsets: Mapping[TopicPartition, int], *, is_held_back: bool
 ) -> Iterator[Finding]:
-    """A finding for the transaction at each of these offsets. `is_held_back` says that committed
-    records are behind them."""
+    """Yield a problem that names the transaction at each of these offsets. `is_held_back` says that
+    committed records are behind them."""
     known = {}
     with contextlib.suppress(ApiError):  # The user may lack the ACLs, or Kafka the requests.
         for each in admin.do(open_transactions(first_offsets), NAMES_MS) if first_offsets else ():

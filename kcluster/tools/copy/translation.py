@@ -16,7 +16,8 @@ from kcluster.wire.records.batches import Record
 
 
 def translate(copy: PartitionCopy, offset: int) -> Operation[int | None]:
-    """The target's offset for one of the source; None if the copy has not reached it."""
+    """Return the target's offset for an offset of the source, or None if the copy has not reached
+    it."""
     pairs = copy.pairs
     if pairs is None or offset > pairs.source:
         return None

@@ -4,7 +4,7 @@ lessons/     the lessons, one text file each, in a directory for each language
 lesson       what such a file contains
 files        reads and checks the files of a directory
 conditions   what a step of a lesson waits for: an event, a state, a command or a key
-figures      puts the figures of this cluster into the texts
+placeholders puts the figures of this cluster into the texts
 course       the state machine: which lesson is open, and which step was noticed; begin here
 progress     stores which lessons a user has finished
 commands     runs the commands of a lesson in the background

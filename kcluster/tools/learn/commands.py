@@ -55,7 +55,8 @@ END_S: Final = 3.0
 
 
 def _expanded(command: str, billing: Sequence[str]) -> str:
-    """The command with the path for $ORDERS, and with these words for $BILLING."""
+    """Replace $ORDERS in a command with the path of the input file, and $BILLING with these
+    words."""
     command = command.replace("$ORDERS", shlex.quote(str(ORDERS)))
     return command.replace("$BILLING", shlex.join(billing))
 
@@ -67,7 +68,7 @@ class Commands:
         self._news: deque[Printed | Ended] = deque()
         self._lock = threading.Lock()
         self._running: dict[subprocess.Popen[str], str] = {}
-        """In the order of their starts."""
+        """The command of each running process, in the order of their starts."""
         self._threads: list[threading.Thread] = []
         self._preparing: threading.Thread | None = None
         self._is_closed = False
@@ -98,8 +99,8 @@ class Commands:
         self._preparing = self._start(act)
 
     def run(self, commands: Sequence[str]) -> bool:
-        """Run them one after the other. An error ends them. False when too many run already, or the
-        lesson is not ready."""
+        """Run the commands one after the other in the background, until one fails. Return False if
+        too many run already, or the lesson is not ready."""
         self._threads = [each for each in self._threads if each.is_alive()]
         if self._is_closed or not self.is_ready or len(self._threads) >= RUNNING_MAX:
             return False
@@ -113,11 +114,12 @@ class Commands:
         return thread
 
     def news(self) -> list[Printed | Ended]:
-        """What the commands have printed, and which have ended, since the last call."""
+        """Return the lines that the commands have printed, and their exits, since the last call."""
         return [self._news.popleft() for _ in range(len(self._news))]
 
     def _add(self, news: Printed | Ended) -> None:
-        """A command that prints faster than `news` is called has to wait."""
+        """Queue a line or an exit for `take_events`. While the queue is full, the command has to
+        wait."""
         while len(self._news) >= NEWS_MAX and not self._is_closed:
             time.sleep(WAIT_S)
         self._news.append(news)

@@ -27,7 +27,7 @@ from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
 from kcluster.wire.bus.events import ClusterEvent
 
 RawCondition = dict[str, str | int | bool]
-"""A condition as it stands in the file."""
+"""A condition as it is written in the file."""
 
 AT_LEAST: Final = "_at_least"
 
@@ -74,12 +74,12 @@ class Printed:
     command: str
     line: str
     is_note: bool = False
-    """Whether it stood on standard error."""
+    """Whether the line was printed on standard error."""
 
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """A command of the lesson has ended."""
+    """A command of the lesson has exited."""
 
     command: str
     exit_code: int
@@ -104,7 +104,7 @@ Figures = dict[str, str | int | bool | list[int]]
 
 
 def begins(command: str, words: str) -> bool:
-    """Whether a command begins with these words, after what gives it its input."""
+    """Whether a command begins with these words. A leading pipe such as `seq 3 |` is ignored."""
     return f"{command.rpartition(' | ')[2]} ".startswith(f"{words} ")
 
 
@@ -116,7 +116,8 @@ class EventHappens(msgspec.Struct, frozen=True):
     wanted: dict[str, str | int | bool]
 
     def find(self, happening: Happening) -> Figures | None:
-        """The figures of what happened; None when it is something else."""
+        """Return the event's fields as values for the lesson's texts, or None if it does not
+        match."""
         if not isinstance(happening, ClusterEvent) or happening.event != self.event:
             return None
         found: Figures = {
@@ -236,7 +237,8 @@ class TopicIs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return not self.unconfirmed or above >= self.unconfirmed
 
     def figures(self, now: State, before: State) -> Figures:
-        """With `new_records`: how many there are, and in which partitions."""
+        """Return how many records were written, and to which partitions, if the condition has
+        `new_records`."""
         if not self.new_records:
             return {}
         known = {each.partition: log_end(each) for each in before.partitions(self.topic)}
@@ -289,7 +291,7 @@ class GroupIs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def _has_committed(group: Group) -> bool:
-    """Whether the group has a lag at all."""
+    """Whether the group has committed any offset, without which it has no lag."""
     return any(each.committed is not None for each in group.partitions)
 
 
@@ -320,11 +322,13 @@ KINDS: Final[Mapping[str, type[Condition]]] = {
     "event": EventHappens, "ran": CommandRuns, "did": KeyPressed, "group": GroupIs,
     "topic": TopicIs, "brokers_down": BrokersAre,
 }  # fmt: skip
-"""By the field that a condition of this kind has. The first one that a condition has counts."""
+"""The class of each kind of condition, by the field that a condition of this kind has. The first
+one that a condition has counts."""
 
 
 def parse(raw: RawCondition) -> Condition:
-    """Raises ValueError or msgspec.ValidationError for a condition with a mistake."""
+    """Parse a condition of a lesson's file. Raises ValueError or msgspec.ValidationError if it has
+    a mistake."""
     kind = next((name for name in KINDS if name in raw), "")
     if not kind:
         raise ValueError(f"a condition has one of the fields {', '.join(KINDS)}")
@@ -355,7 +359,7 @@ class Waiting:
     before: State
     """The state when the lesson asked."""
     asked_ns: int
-    """By CLOCK_MONOTONIC. Events that are older do not count."""
+    """When the step began, by CLOCK_MONOTONIC. Older events do not count."""
     reached: int = 0
     """The number of conditions that have come true."""
     figures: Figures = field(default_factory=dict)
@@ -371,12 +375,12 @@ class Waiting:
         return self.reached == len(self.conditions)
 
     def state(self, now: State) -> None:
-        """The cluster has this state now."""
+        """Check the conditions against the cluster's current state."""
         self._note_false(now)
         self.advance(now)
 
     def advance(self, now: State) -> None:
-        """Pass the conditions on the state that come next and hold."""
+        """Move past the next conditions on the cluster's state, as long as they hold."""
         while not self.is_over:
             condition = self.conditions[self.reached]
             if not isinstance(condition, StateCondition):

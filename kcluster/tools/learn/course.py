@@ -31,7 +31,7 @@ LINES_MAX: Final = 20_000
 
 @dataclass(frozen=True, slots=True)
 class Noticed:
-    """A step is done."""
+    """The learner has completed a step of the lesson."""
 
     step: int
     """Its number, from 1."""
@@ -84,7 +84,7 @@ class OpenLesson:
         return len(self.noticed) == len(self.lesson.steps)
 
     def skipped(self) -> str:
-        """Says why the lesson does not count as done; "" when it does."""
+        """Return a sentence that lists the skipped steps, or "" if the lesson is complete."""
         steps = [str(place) for place in range(1, self.end) if place not in self.noticed]
         if not steps:
             return ""
@@ -142,7 +142,7 @@ class Course:
         self.open = None
 
     def guess(self, choice: int, now_ns: int) -> None:
-        """`choice` is the number of the choice, from 1."""
+        """Store the learner's guess and go on to the first step. `choice` counts from 1."""
         assert self.open is not None
         self.open.chosen = choice
         self.forward(now_ns)
@@ -188,7 +188,8 @@ class Course:
     def update(
         self, snapshot: ClusterSnapshot, events: Sequence[ClusterEvent], now_ns: int
     ) -> Noticed | None:
-        """The cluster has this state, after these events."""
+        """Take the cluster's new state and events, and return the step that they complete, if
+        any."""
         self.state = replace(self.state, snapshot=snapshot)
         return self._check_step(events, now_ns)
 
@@ -197,7 +198,8 @@ class Course:
         return self._check_step((), now_ns)
 
     def happened(self, happening: Printed | Ended | Did, now_ns: int) -> Noticed | None:
-        """A command of the lesson has printed a line or ended, or a key was pressed."""
+        """Take a command's output or exit, or a key press, and return the step that it completes,
+        if any."""
         if self.open is not None and isinstance(happening, Printed) and not happening.is_note:
             lines = self.open.output.setdefault(happening.command, Counter())
             if happening.line in lines or len(lines) < LINES_MAX:

@@ -85,13 +85,14 @@ OF_COMMAND: Final[Mapping[str, Callable[[Counter[str]], Value]]] = {
 
 
 def fill_in(text: str, state: State, figures: Figures, output: Output) -> str:
-    """The text with figures. A line is left out when one of its figures is not known."""
+    """Replace the placeholders in a text with values from this cluster. A line with an unknown
+    value is left out."""
     lines = (_filled(line, state, figures, output, as_text) for line in text.strip().splitlines())
     return "\n".join(line for line in lines if line is not None)
 
 
 def fill_in_command(command: str, state: State, figures: Figures) -> str | None:
-    """A command with brokers and other figures; None when one of them is not known now."""
+    """Replace the placeholders in a command. Return None if one of the values is not known now."""
     return _filled(command, state, figures, {}, _as_argument)
 
 
@@ -138,8 +139,8 @@ def names_a_group(text: str) -> bool:
 
 
 def mistakes(text: str, said: set[str]) -> Iterator[str]:
-    """What is wrong with the names in braces. `said` has the words that conditions find in the
-    output of commands."""
+    """Yield what is wrong with the placeholders in a text. `said` has the words that conditions
+    find in the output of commands."""
     rest = PLACE.sub("", text)
     if "{" in rest or "}" in rest:
         yield "a brace without a name; names are like {Elected.leader} or {leader learn-first-0}"

@@ -155,7 +155,8 @@ def _command_mistakes(command: str) -> Iterator[str]:
 
 
 def _said(condition: Condition) -> list[str]:
-    """The figures that this condition finds, besides those of events."""
+    """Return the names of the placeholders that this condition fills, apart from the fields of
+    events."""
     if isinstance(condition, CommandRuns):
         return [*re.findall(r"\{(\w+)\}", condition.says), *filter(None, [condition.lost_as])]
     is_about_new = isinstance(condition, TopicIs) and condition.new_records

@@ -17,7 +17,7 @@ class Guess(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One thing that the learner does."""
+    """One task of a lesson, with the conditions that complete it."""
 
     do: str
     until: list[RawCondition]
@@ -55,7 +55,7 @@ class Lesson(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     topics: list[str] = []
     """The topics that the lesson uses. Those that exist are deleted when it begins."""
     prepare: list[str] = []
-    """Commands that run when the lesson begins, after that."""
+    """Commands that run when the lesson begins, after its topics are deleted."""
 
 
 class CheckedLesson(msgspec.Struct, frozen=True):
@@ -65,7 +65,7 @@ class CheckedLesson(msgspec.Struct, frozen=True):
     """The name of its file, without the suffix. Translations have the same name."""
     lesson: Lesson
     conditions: list[list[Condition]]
-    """Those of each step."""
+    """The parsed conditions of each step."""
     needs_groups: bool = False
     """Whether a condition or a text is about a consumer group."""
     own: list[str] = []

@@ -40,7 +40,7 @@ def load(path: Path) -> Progress:
 
 
 def save(progress: Progress, path: Path) -> str:
-    """Returns why it could not be stored, or ""."""
+    """Write the progress to its file. Return why that failed, or ""."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         replace_file(path, msgspec.json.encode(progress))

@@ -19,7 +19,7 @@ GROUPS_S: Final = 0.5
 
 
 class Session:
-    """Only one thread may use a session."""
+    """Runs the course on a cluster without the TUI. Only one thread may use a session."""
 
     def __init__(self, cluster: str, course: Course) -> None:
         self.course = course

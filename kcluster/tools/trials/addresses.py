@@ -45,7 +45,8 @@ _PASSWORDS: Final = (
 
 
 class Address(msgspec.Struct, frozen=True):
-    """Its text is `before`, the host, `between`, the port, and `after`."""
+    """The address of a database or HTTP service, split around its host and port. The full string is
+    `before`, the host, `between`, the port, and `after`."""
 
     before: str
     host: str
@@ -54,8 +55,8 @@ class Address(msgspec.Struct, frozen=True):
     after: str
 
     def through(self, relay_port: int) -> str:
-        """The text that leads to a relay. A host name that leads there stays, because TLS may check
-        it."""
+        """Return the address with the relay's host and port. A host name that resolves to loopback
+        stays, because TLS may check it."""
         host = LOOPBACK[0]
         with contextlib.suppress(OSError, UnicodeError):
             if all(each[4][0] in LOOPBACK for each in socket.getaddrinfo(self.host, None)):
@@ -64,7 +65,8 @@ class Address(msgspec.Struct, frozen=True):
 
 
 def parse(text: str) -> Address:
-    """Raises ValueError, whose text says why the address cannot be given a relay."""
+    """Find the host and port in a URL or connection string. Raises ValueError, which says why the
+    address cannot be given a relay."""
     text = text.strip()
     if re.search(_OTHER_PLACE, text):
         raise ValueError("a parameter names another host, port or socket")

@@ -25,13 +25,14 @@ _REPAIR_AFTER_LINE: Final = """
 read -r _ && exec /bin/sh -c "$1"
 /bin/sh -c "$1" || { sleep 2; [ -d "$PWD" ] || cd "$2"; /bin/sh -c "$1"; }
 """
-"""Without a line, kcluster was killed. The program ends a moment later, and so does its directory,
-which has links to the entries of `$2`."""
+"""The shell script that runs the repair. If it reads no line, kcluster was killed. The program
+exits a moment later, and so does its directory, which has links to the entries of `$2`."""
 
 
 @contextlib.contextmanager
 def broken(run: Run) -> Iterator[None]:
-    """Raises Unhealthy if one of the commands fails."""
+    """Run the command of `--break` before the `with` block, and that of `--repair` after it. Raises
+    Unhealthy if one of them fails."""
     plan, instance = run.plan, run.instance
     with contextlib.ExitStack() as stack:
         output = stack.enter_context(tempfile.TemporaryFile())
@@ -73,7 +74,8 @@ class _Repair:
 
 
 def _repair(run: Run, first: _Repair) -> None:
-    """A program whose write has failed may still hold a lock, so a second try comes without it."""
+    """Run the repair. If it fails, kill the program and try again, because a program whose write
+    has failed may still hold a lock."""
     with contextlib.suppress(Unhealthy):
         return first.carry_out()
     second = _Repair(run)

@@ -1,4 +1,4 @@
-"""The cause of a finding as the brokers have seen it, and its cure in the words of the library."""
+"""The cause of a finding as the brokers have seen it, and its fix in the words of the library."""
 
 from __future__ import annotations
 
@@ -53,9 +53,10 @@ class Usage(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, client: ClientConnection, names: Collection[str] = ()) -> Usage:
-        """`names` are the program's client ids and assignors, its command line and the start of its
-        output. They identify Spring Kafka, and a library that sends no software name: the Writer of
-        kafka-go has no client id, and that of KafkaJS is often set."""
+        """Detect the library and the settings of a client connection. `names` are the program's
+        client ids and assignors, its command line and the start of its output. They identify Spring
+        Kafka, and a library that sends no software name: the Writer of kafka-go has no client id,
+        and that of KafkaJS is often set."""
         library = _library(LIBRARIES, client.software, client.client_id)
         if library == "Java" or not (library or client.software):
             library = _library(ON_JAVA if library else NAMELESS, *names) or library
@@ -77,7 +78,8 @@ class Usage(msgspec.Struct, frozen=True):
 
 
 def seen(usages: Collection[Usage]) -> list[str]:
-    """What the brokers have seen of the program's clients."""
+    """Return sentences about the libraries and settings of the program's clients, as the brokers
+    saw them."""
     reads = {each.reads for each in usages if each.isolation_level}
     return sorted(reads) + sorted({each.writes for each in usages if each.acks is not None})
 
@@ -85,16 +87,16 @@ def seen(usages: Collection[Usage]) -> list[str]:
 class Cause(msgspec.Struct, frozen=True):
     text: str
     cure: str
-    """The cure in general words."""
+    """The fix in general words."""
     cures: dict[str, str] = {}
-    """The same in the words of each library."""
+    """The fix in the words of each client library."""
     is_of_reader: bool = False
-    """Whether the library of the consumer has the cure, and not that of the producer."""
+    """Whether the library of the consumer has the fix, and not that of the producer."""
     needs_acks_all: bool = False
-    """Whether the cure makes the producer idempotent, which clients refuse with other acks."""
+    """Whether the fix makes the producer idempotent, which clients refuse with other acks."""
 
     def cure_for(self, usages: Collection[Usage]) -> str:
-        """The cure in the words of the library that has the cause."""
+        """Return the fix in the words of the client library that has the cause."""
         readers = [each for each in usages if each.isolation_level]
         writers = [each for each in usages if each.acks is not None]
         # Kafka Streams and Spring Kafka sort after Java, as which they may also have been seen.
@@ -133,8 +135,8 @@ _SAFE_COMMIT: Final = {
     " CommitUncommittedOffsets",
     "Sarama": "write with a SyncProducer, end at an error of SendMessage, and then MarkMessage",
 }
-"""Each of these cures both waits for a write and handles its error, because one without the other
-still loses records. The program has to end, or its next commit would cover the failed record."""
+"""Each of these fixes both waits for a write and handles its error, because one without the other
+still loses records. The program has to exit, or its next commit would cover the failed record."""
 
 _TRANSACTION: Final = {
     "librdkafka": "set enable.auto.commit=false, and a transactional.id for each instance; write in"
@@ -363,7 +365,7 @@ IN_SHARE_GROUP: Final = {
 
 
 def explain(cause: Cause, usages: Collection[Usage], is_share_group: bool) -> tuple[str, str]:
-    """The text of a cause with what the brokers have seen, and its cure for this program."""
+    """Return the text of a cause with what the brokers have seen, and its fix for this program."""
     if is_share_group and cause not in (REPLAY_TO_STATE, REPLAY_TO_SINK):
         cause = IN_SHARE_GROUP.get((REPLAY if cause is OUTSIDE else cause).text, cause)
     readers = [each for each in usages if each.isolation_level]

@@ -29,7 +29,8 @@ GARBAGE: Final = Input(0, b"this is not JSON \xff", b"kcluster-garbage")
 
 
 def hold_one(stage: Stage) -> None:
-    """Does the program confirm input whose results are not stored yet?"""
+    """Kill the program while one of its writes hangs, to see whether it commits input whose results
+    are not stored yet."""
     run = stage.run
     stage.begin()
     if stage.has_topic:
@@ -50,7 +51,8 @@ def hold_one(stage: Stage) -> None:
 
 
 def no_commit(stage: Stage) -> None:
-    """What happens to results whose input is read again?"""
+    """Kill the program after it has stored results but before its commit, to see what happens when
+    input is read again."""
     run = stage.run
     stage.begin()
     with contextlib.ExitStack() as stack:
@@ -78,7 +80,8 @@ def no_commit(stage: Stage) -> None:
 
 
 def first_commit(stage: Stage) -> None:
-    """Does a program that has never committed begin at the end of the log?"""
+    """Kill the program before its first commit, to see whether it then begins at the end of the
+    log."""
     run = stage.run
     with stage.faults({"api": api, "delay": UNTIL_HEALED_S} for api in COMMITS) as commits:
         why_not = run.start(or_else=lambda: hits(commits))
@@ -97,7 +100,8 @@ def first_commit(stage: Stage) -> None:
 
 
 def zombie(stage: Stage) -> None:
-    """What does an instance do that has stood still while another one did its work?"""
+    """Pause one instance while a second one does its work, and see what the first does when it
+    resumes."""
     run, old = stage.run, stage.run.instance
     stage.begin()
     if stage.reference.topics:
@@ -129,7 +133,8 @@ def zombie(stage: Stage) -> None:
 
 
 def refuse(stage: Stage) -> None:
-    """Does the program notice that a write has failed for good?"""
+    """Refuse the program's writes with an error that is not retriable, to see whether it
+    notices."""
     stage.begin()
     with stage.one_write(error="TOPIC_AUTHORIZATION_FAILED") as faults:
         stage.run.send(stage.middle)
@@ -141,7 +146,8 @@ def refuse(stage: Stage) -> None:
 
 
 def lost_answer(stage: Stage) -> None:
-    """Does the program's retry store a batch twice?"""
+    """Drop the response to a stored write, to see whether the program's retry stores the batch
+    twice."""
     stage.begin()
     with stage.one_write(after=True, close=True, times=1) as faults:
         stage.run.send(stage.middle)
@@ -152,7 +158,7 @@ def lost_answer(stage: Stage) -> None:
 
 
 def overtake(stage: Stage) -> None:
-    """Do later batches overtake one that has to be sent again?"""
+    """Delay one write and make it fail, to see whether later batches overtake its retry."""
     run, items = stage.run, stage.middle
     stage.begin()
     size = -(-len(items) // OVERTAKE_PORTIONS)
@@ -167,7 +173,8 @@ def overtake(stage: Stage) -> None:
 
 
 def leader(stage: Stage) -> None:
-    """Does the program rely on a write that only the leader has?"""
+    """Kill a leader with records that its follower lacks, to see whether the program relies on
+    unreplicated writes."""
     run, cluster, (topic, index) = stage.run, stage.run.cluster, stage.partition
     stage.begin()
     count = sum(tp.topic == topic for tp in stage.reference.first.ends)
@@ -199,7 +206,8 @@ def leader(stage: Stage) -> None:
 
 
 def garbage(stage: Stage) -> None:
-    """Does one malformed record stop the program, or take others with it?"""
+    """Send one malformed record, to see whether it stops the program or makes it drop other
+    records."""
     items = stage.middle
     stage.begin()
     topic, example = items[half := len(items) // 2]
@@ -211,8 +219,9 @@ def garbage(stage: Stage) -> None:
 
 
 def tombstone(stage: Stage) -> None:
-    """Does a record without a value stop the program, or take others with it? No other record has
-    its key, so a program that deletes that key has the same results."""
+    """Send a record without a value, to see whether it stops the program or makes it drop other
+    records. No other record has its key, so a program that deletes that key has the same
+    results."""
     items = stage.middle
     stage.begin()
     topic, example = items[half := len(items) // 2]
@@ -225,7 +234,8 @@ def tombstone(stage: Stage) -> None:
 
 
 def aborted(stage: Stage) -> None:
-    """Does the program process records of an aborted transaction? These are never committed."""
+    """Send records in a transaction that is aborted, to see whether the program processes them.
+    They are never committed."""
     run, feeder = stage.run, stage.run.feeder
     assert isinstance(feeder, TopicFeeder)
 

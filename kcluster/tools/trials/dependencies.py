@@ -30,7 +30,8 @@ _LOCAL: Final = ("localhost", *addresses.LOOPBACK)
 
 
 class Route(enum.Enum):
-    """How a trial gets at a dependency."""
+    """The way in which a trial makes a dependency fail: through a TCP or HTTP relay, or with
+    commands."""
 
     TCP = enum.auto()
     HTTP = enum.auto()
@@ -52,7 +53,7 @@ class Dependency(msgspec.Struct, frozen=True):
 
 
 def declared(plan: Plan) -> list[Dependency]:
-    """The dependencies of `--dependency` and `--http-sink`. Raises InvalidInput."""
+    """Return the dependencies of `--dependency` and `--http-sink`. Raises InvalidInput."""
     found = [_declared("--dependency", text) for text in plan.dependencies]
     found += [_declared("--http-sink", text) for text in plan.http_sinks]
     names = [each.name for each in found]
@@ -93,7 +94,7 @@ class Dependencies(contextlib.ExitStack[None]):
     """The relays and the HTTP sinks of one run."""
 
     def __init__(self, named: Iterable[Dependency], number: int, registry_url: str) -> None:
-        """`number` replaces the placeholder in addresses."""
+        """Start the HTTP sinks of one run. `number` replaces the placeholder {run} in addresses."""
         super().__init__()
         self._named = {each.name: each for each in named}
         self.sinks = {name: HttpSink() for name, each in self._named.items() if not each.address}
@@ -142,8 +143,8 @@ class Dependencies(contextlib.ExitStack[None]):
                 raise Unhealthy(what, "", "fewer records in the input")
 
     def routes(self) -> Iterator[tuple[str, Route]]:
-        """The dependencies that the program has used. Raises Unhealthy if it has not used one that
-        the user has named."""
+        """Yield the name and the kind of relay of each dependency that the program has used. Raises
+        Unhealthy if it has not used one that the user has named."""
         for name, relay in self.relays.items():
             if relay.requests:
                 yield name, Route.HTTP if relay.is_http else Route.TCP

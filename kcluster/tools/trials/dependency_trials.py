@@ -37,7 +37,8 @@ def _begin(stage: Stage) -> Relay:
 def _failing(
     stage: Stage, relay: Relay, failure: Failure, is_due: Callable[[], bool] = bool
 ) -> Iterator[None]:
-    """The block begins when the program has met the failure."""
+    """Make the relay fail during the `with` block, which begins when a request of the program has
+    met the failure."""
     with relay.failing(failure, is_due):
         stage.run.send(stage.middle)
         stage.provoke(lambda: relay.struck, "no request has gone through the relay under the fault")
@@ -45,7 +46,7 @@ def _failing(
 
 
 def _keep_results(stage: Stage, timeout_s: float = 0) -> None:
-    """If the program has confirmed its input in spite of the failure, keep its results. If none is
+    """If the program has committed its input in spite of the failure, keep its results. If none is
     missing, the comparison does not see what the program stores in the dependency."""
     if stage.run.feeder.is_nearly_confirmed:
         names = [output.name for output in stage.reference.outputs]
@@ -53,7 +54,8 @@ def _keep_results(stage: Stage, timeout_s: float = 0) -> None:
 
 
 def hold_one(stage: Stage) -> None:
-    """Does the program confirm input while the request that stores its results waits?"""
+    """Kill the program while its request to a dependency hangs, to see whether it commits input
+    whose results are not stored yet."""
     run, relay = stage.run, _begin(stage)
     position = run.feeder.position
     with _failing(stage, relay, Failure.HOLD):
@@ -70,7 +72,7 @@ def hold_one(stage: Stage) -> None:
 
 
 def refuse(stage: Stage, failure: Failure = Failure.RESET) -> None:
-    """Does the program notice that its requests fail?"""
+    """Make the requests to a dependency fail, to see whether the program notices."""
     run, relay = stage.run, _begin(stage)
     with _failing(stage, relay, failure):
         run.note(f"its requests to {stage.output} {_EFFECTS[failure]}")
@@ -85,9 +87,9 @@ def refuse(stage: Stage, failure: Failure = Failure.RESET) -> None:
 
 
 def lost_answer(stage: Stage) -> None:
-    """Does the program's retry take effect twice? The response that is lost is the first one after
-    which the results have changed, such as that to COMMIT. If the dependency has no results, it is
-    the first of all."""
+    """Drop a response of the dependency, to see whether the program's retry takes effect twice. The
+    response that is lost is the first one after which the results have changed, such as that to
+    COMMIT. If the dependency has no results, it is the first of all."""
     run, relay = stage.run, _begin(stage)
     output = stage.output if stage.output in run.dependencies.sinks else STATE
     can_change = output in stage.reference.first.results and stage.output != REGISTRY
@@ -101,7 +103,8 @@ def lost_answer(stage: Stage) -> None:
 
 
 def deploy(stage: Stage, *, overlaps: bool = True) -> None:
-    """Does the program commit work that it has not finished, at a rebalance or at SIGTERM?"""
+    """Replace the program's instance while its request hangs, to see whether it commits unfinished
+    work at a rebalance or at SIGTERM."""
     run, relay = stage.run, _begin(stage)
 
     def let_second_instance_pass() -> None:
@@ -119,7 +122,8 @@ def deploy(stage: Stage, *, overlaps: bool = True) -> None:
 
 
 def kill_while_broken(stage: Stage) -> None:
-    """Does the program confirm input whose results it cannot store yet?"""
+    """Kill the program while `--break` is in effect, to see whether it commits input whose results
+    it cannot store yet."""
     stage.begin()
     with broken(stage.run):
         stage.run.send(stage.middle)
@@ -130,7 +134,8 @@ def kill_while_broken(stage: Stage) -> None:
 
 
 def refuse_while_broken(stage: Stage) -> None:
-    """Does the program give up on results that it cannot store? Its tries cannot be counted."""
+    """Keep `--break` in effect for a while, to see whether the program gives up on results that it
+    cannot store. Its retries cannot be counted."""
     stage.begin()
     with broken(stage.run):
         stage.run.send(stage.middle)
@@ -139,7 +144,8 @@ def refuse_while_broken(stage: Stage) -> None:
 
 
 def stop_while_broken(stage: Stage) -> None:
-    """Does the program commit at SIGTERM what it could not store yet?"""
+    """Send SIGTERM while `--break` is in effect, to see whether the program commits what it could
+    not store yet."""
     stage.begin()
     with contextlib.ExitStack() as breakage:
         breakage.enter_context(broken(stage.run))

@@ -87,7 +87,7 @@ def conclusion(report: Report) -> str:
 
 
 def _obstacles(report: Report) -> Iterator[str]:
-    """Why the trials that the verdict needs have not passed."""
+    """Yield why the trials that the verdict needs have not passed."""
     texts = {
         "not-provoked": "{} could not be provoked",
         "inconclusive": "{} cannot tell whether records are lost",
@@ -99,7 +99,7 @@ def _obstacles(report: Report) -> Iterator[str]:
 
 
 def coverage(report: Report) -> Iterator[str]:
-    """What the verdict covers, and what it does not."""
+    """Yield one line about what the verdict covers, and one about what it does not."""
     if not report.trials:
         return
     failed = [each.name for each in report.dependencies if each.failed_in]
@@ -171,14 +171,14 @@ def _explained(trial: TrialReport, finding: Finding) -> Iterator[str]:
 
 
 def _findings(report: Report) -> list[tuple[TrialReport, Finding]]:
-    """The findings that fail come first."""
+    """Return all findings with their trials, first those that fail the test."""
     found = [(trial, finding) for trial in report.trials for finding in trial.findings]
     return sorted(found, key=lambda each: (not each[1].fails, [*Kind].index(each[1].kind)))
 
 
 def lines(report: Report, *, is_wide: bool = False) -> Iterator[str]:
-    """The text before the conclusion. Findings of the same kind and cause are explained once,
-    unless `is_wide`."""
+    """Yield the lines of the text report, without the conclusion. Findings of the same kind and
+    cause are explained once, unless `is_wide`."""
     yield from _learned(report)
     explained = set()
     for trial, finding in _findings(report):
@@ -207,7 +207,8 @@ def lines(report: Report, *, is_wide: bool = False) -> Iterator[str]:
 
 
 def junit_document(report: Report) -> str:
-    """One test case for each trial, and one that has an error if there is no verdict."""
+    """Return JUnit XML with one test case for each trial, and one that has an error if there is no
+    verdict."""
     cases = []
     for trial in report.trials:
         told = [line for finding in trial.findings for line in _explained(trial, finding)]

@@ -1,6 +1,7 @@
-"""Runs the references and the trials of a program, and comes to a verdict.
+"""Runs a program without faults (the references) and with faults (the trials), and comes to a
+verdict.
 
-    two references --> all trials, side by side --> a third reference, if a trial has new values
+    two references --> all trials, in parallel --> a third reference, if a trial has new values
 
 Each run has a thread, a cluster and a directory of its own. A trial that gives the program only a
 part of the input, or that demands only a part, gets a further reference for that part.
@@ -78,7 +79,8 @@ class Experiment(msgspec.Struct):
     _locks: dict[tuple[Line, ...], threading.Lock] = {}
 
     def results_of(self, lines: Sequence[Line]) -> dict[str, list[Result]]:
-        """The results that a part of the input has without faults. Trials share these runs."""
+        """Return the results that a part of the input has without faults. Trials share these
+        runs."""
         key = (*lines,)
         with self._locks.setdefault(key, threading.Lock()):
             if key not in self._partial_results:
@@ -86,7 +88,8 @@ class Experiment(msgspec.Struct):
         return self._partial_results[key]
 
     def attempt_all(self, trials: Sequence[Trial], jobs: int) -> list[Tried]:
-        """The command of `--break` may break something for all runs, so its runs are alone."""
+        """Run the trials, up to `jobs` in parallel. Trials of `--break` run one at a time, because
+        that command may break something for all runs."""
         alone = [trial for trial in trials if trial.output == dependencies.BREAK]
         others = [trial for trial in trials if trial not in alone]
         tried = []
@@ -183,7 +186,8 @@ class Experiment(msgspec.Struct):
 def _run_trial(
     experiment: Experiment, trial: Trial, portions: Portions, tried: Tried, *, is_second_try: bool
 ) -> set[Line]:
-    """Fill in `tried`. Returns the inputs of `--feed` that the program has not acknowledged."""
+    """Run a trial on a new cluster, and fill in `tried`. Returns the inputs of `--feed` that the
+    program has not acknowledged."""
     setup, reference = experiment.setup, experiment.reference
     is_kept = setup.plan.keep
     with running(setup, trial.name, tried.title, is_kept=is_kept) as run:
@@ -238,7 +242,8 @@ def _description(plan: Plan, warn: Callable[[str], object]) -> Description:
 
 
 def try_program(plan: Plan, on_progress: Callable[[str], object] = bool) -> Report:
-    """Raises UsageError for a wrong plan. KeyboardInterrupt ends all runs first."""
+    """Run the program without faults and in all chosen trials, and return the report. Raises
+    UsageError for an invalid plan. KeyboardInterrupt ends all runs first."""
     begun_s = time.monotonic()
     plan.check()
     names = dict.fromkeys(map(_trial_name, plan.trials or NAMES))
@@ -313,7 +318,8 @@ def _jobs(setup: Setup, observed: Observed | None = None) -> int:
 
 
 def _side_by_side(setup: Setup, calls: Iterable[Callable[[], T]], jobs: int) -> list[T]:
-    """The results of the calls. The first error, also Ctrl-C, ends the others and is raised."""
+    """Run the calls in up to `jobs` threads, and return their results. The first error, also
+    Ctrl-C, ends the others and is raised."""
     with ThreadPoolExecutor(jobs, "run") as threads:
         try:
             futures = [threads.submit(call) for call in calls]
@@ -327,8 +333,8 @@ def _side_by_side(setup: Setup, calls: Iterable[Callable[[], T]], jobs: int) -> 
 
 
 def _references(setup: Setup) -> tuple[list[Observed], bool]:
-    """Returns two references, and whether they could only run one after the other, for example
-    because the program listens on a fixed port."""
+    """Run the program twice without faults. Return both runs, and whether they could only run one
+    after the other, for example because the program listens on a fixed port."""
     is_alone = _jobs(setup) == 1
     while True:
         try:

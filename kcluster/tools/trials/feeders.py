@@ -1,7 +1,7 @@
 """Gives the program its input, and sees what the program has *confirmed*.
 
 A program confirms a record of a topic when it commits its offset, or accepts it in a share group.
-It confirms an input of `--feed` when that command ends with exit code 0. From then on, nobody will
+It confirms an input of `--feed` when that command exits with exit code 0. From then on, nobody will
 offer the input again, so its results must not be lost.
 """
 
@@ -43,7 +43,8 @@ class TopicFeeder:
     """Writes the input to topics, and follows the groups that read them."""
 
     def __init__(self, cluster: Cluster, files: Sequence[InputFile], begun_ms: int) -> None:
-        """Records without a timestamp get the same ones in each run, from `begun_ms` on."""
+        """Prepare to write the records of `files`. Those without a timestamp get the same ones in
+        each run, from `begun_ms` on."""
         self._cluster = cluster
         self._begun_ms = begun_ms
         self._partitions = {file.topic: cluster.topic(file.topic).partitions for file in files}
@@ -92,7 +93,8 @@ class TopicFeeder:
             raise _Abort
 
     def _write(self, producer: Producer, items: Iterable[Item]) -> list[tuple[TopicPartition, int]]:
-        """Returns where the records were written. Raises UsageError when one is refused."""
+        """Produce the records, and return the partition and offset of each. Raises UsageError if
+        one is refused."""
         sent = []
         try:
             for topic, record in items:
@@ -114,7 +116,8 @@ class TopicFeeder:
         return written
 
     def refresh(self) -> None:
-        """A program may take a new group at each start, so those without members do not count."""
+        """Read the program's groups and their committed offsets again. A program may take a new
+        group at each start, so groups without members do not count."""
         groups = self._cluster.own_admin.describe_groups()
         self.groups = [group for group in groups if group.is_active] or groups
         members = [member for group in groups for member in group.members]
@@ -130,8 +133,8 @@ class TopicFeeder:
         }
 
     def why_not_ready(self, clients: dict[int, list[ClientConnection]]) -> str:
-        """Empty when the program reads all partitions. One that begins at the end of the log would
-        not see what is written earlier."""
+        """Return why the program does not read all input partitions yet, or "" if it does. A
+        program that begins at the end of the log would not see what is written earlier."""
         for group in self.groups:
             if group.why_not_ready:
                 return f"group {group.group} is not ready: {group.why_not_ready}"
@@ -197,7 +200,7 @@ class TopicFeeder:
         return not self.expects_commits or self._has_committed(least)
 
     def close(self) -> None:
-        """Nothing runs in the background."""
+        """Do nothing, because this feeder runs nothing in the background."""
 
 
 class CommandFeeder:
@@ -228,8 +231,8 @@ class CommandFeeder:
             self._queued.append(self._thread.submit(self._offer, item, is_last and not index))
 
     def _offer(self, item: Item, is_after_fault: bool) -> None:
-        """The first input after a start or a fault is offered until it is acknowledged. So a
-        program that never recovers is stuck."""
+        """Run the command of `--feed` for one record. The first input after a start or a fault is
+        offered until it is acknowledged. So a program that never recovers is stuck."""
         plan, record = self._plan, item[1]
         is_patient, self.is_starting = is_after_fault or self.is_starting, False
         key = (record.key or b"").decode(errors="replace").replace("\0", "")
@@ -250,7 +253,7 @@ class CommandFeeder:
             return
 
     def refresh(self) -> None:
-        """The thread keeps the position."""
+        """Do nothing, because the feeder's thread keeps the position up to date."""
 
     def why_not_ready(self, clients: dict[int, list[ClientConnection]]) -> str:
         return ""
@@ -267,6 +270,6 @@ class CommandFeeder:
     is_nearly_confirmed = is_confirmed
 
     def close(self) -> None:
-        """The command that still runs ends with the programs."""
+        """Stop feeding. A command that still runs is ended together with the programs."""
         self._is_closed = True
         self._thread.shutdown(wait=False, cancel_futures=True)

@@ -52,8 +52,8 @@ class HttpSink(socketserver.ThreadingTCPServer):
         return size
 
     def accept(self, method: str, target: str, headers: Message, body: bytes) -> None:
-        """A request that repeats an Idempotency-Key has no effect, as the IETF's draft
-        draft-ietf-httpapi-idempotency-key-header says."""
+        """Store a request as results. A request that repeats an Idempotency-Key has no effect, as
+        the IETF's draft draft-ietf-httpapi-idempotency-key-header says."""
         path, _, query = target.partition("?")
         if method in ("GET", "HEAD", "OPTIONS") and not query:  # a health check
             return
@@ -76,7 +76,8 @@ def _form(text: str) -> dict[str, list[str]]:
 
 
 def _values(headers: Message, body: str) -> list[str]:
-    """A batch has one value for each element, because its size differs from run to run."""
+    """Split a request's body into values. A batch gives one value for each element, because its
+    size differs from run to run."""
     with contextlib.suppress(ValueError, RecursionError):
         value = json.loads(body)  # curl and urllib call any body a form.
         return [*map(json.dumps, value)] if isinstance(value, list) else [body]
@@ -116,7 +117,8 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     do_GET = do_HEAD = do_OPTIONS = do_POST = do_PUT = do_PATCH = do_DELETE = _respond  # noqa: N815
 
     def _body(self) -> Iterator[bytes]:
-        """Raises ValueError if the body is malformed, incomplete or too large."""
+        """Yield the request's body in chunks. Raises ValueError if it is malformed, incomplete or
+        too large."""
         if "chunked" not in self.headers.get("Transfer-Encoding", "").lower():
             yield self._read(int(self.headers.get("Content-Length", 0)))
             return

@@ -64,13 +64,13 @@ class Instance:
 
     @property
     def exit_code(self) -> int | None:
-        """None unless the program has ended by itself."""
+        """The program's exit code, or None unless it has exited by itself."""
         status = None if self._process is None else self._process.poll()
         return None if status is None else shell_status(status)
 
     @property
     def has_ended(self) -> bool:
-        """Whether all processes of the program have ended. A script may end before its child."""
+        """Whether all processes of the program have exited. A script may exit before its child."""
         return self._process is None or not self._programs.is_running(self._process)
 
     def signal(self, number: int) -> None:

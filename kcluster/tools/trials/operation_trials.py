@@ -23,7 +23,8 @@ OUTAGE_S: Final = 10
 
 
 def deploy(stage: Stage, *, overlaps: bool = True) -> None:
-    """Does the program commit work that it has not finished, at a rebalance or at SIGTERM?"""
+    """Replace the program's instance while its write hangs, to see whether it commits unfinished
+    work at a rebalance or at SIGTERM."""
     stage.begin()
     with stage.one_write(delay=UNTIL_HEALED_S) as faults:
         stage.run.send(stage.middle)
@@ -93,7 +94,8 @@ def _is_rebalanced(run: Run) -> bool:
 
 
 def outage(stage: Stage) -> None:
-    """Does the program go on, or at least exit, when all brokers have been away?"""
+    """Kill all brokers for a while, to see whether the program goes on afterwards, or at least
+    exits."""
     run, cluster = stage.run, stage.run.cluster
     stage.begin()
     with stage.at_work():
@@ -108,7 +110,7 @@ def outage(stage: Stage) -> None:
 
 
 def evict(stage: Stage) -> None:
-    """Does the program join its group again when it has been removed, as after a long pause?"""
+    """Remove the program from its group, as after a long pause, to see whether it joins again."""
     run = stage.run
     stage.begin()
     with stage.at_work():

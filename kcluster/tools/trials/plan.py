@@ -35,7 +35,7 @@ EXAMPLE: Final = "kcluster test-app --input in=orders.jsonl -- python app.py"
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
-    """The fields are the options of `kcluster test-app`. Times are in seconds."""
+    """The options of `kcluster test-app`. Times are in seconds."""
 
     program: Sequence[str]
     inputs: Mapping[str, str | Path]
@@ -110,7 +110,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
             raise InvalidInput("the program cannot be tested like this", problem, EXAMPLE)
 
     def for_run(self, number: int) -> Plan:
-        """The plan with this number for the placeholder in its commands."""
+        """Return the plan with {run} in its commands replaced by this number."""
         names = ("feed", "state", "reset", "break_command", "repair_command")
         commands = {name: RUN_NUMBER.sub(str(number), getattr(self, name)) for name in names}
         return msgspec.structs.replace(self, **commands)
@@ -140,6 +140,7 @@ class InputFile(msgspec.Struct, frozen=True):
 
 
 def read_input(topic: str, file: str | Path, least: int = RECORDS_MIN) -> InputFile:
-    """Raises InvalidInput."""
+    """Read the records for a topic from a file, which must have at least `least`. Raises
+    InvalidInput."""
     path = Path(file).expanduser()
     return InputFile(topic, path, read_records(path, least, EXAMPLE))

@@ -1,7 +1,7 @@
 """Lets the program finish its work after a fault, as an operator would, and reads its results.
 
 A program that exits is started again, and so is one that is stuck. A result is missing for good
-only when its input is confirmed, it has not come late, and a restart has not brought it.
+only when its input is committed, it has not come late, and a restart has not brought it.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ EXITS_MAX: Final = 3
 """A program that exits this often in one trial is in a crash loop."""
 
 LATE_S: Final = 30
-"""For how long missing results may still come after their input is confirmed. The brokers cannot
+"""For how long missing results may still come after their input is committed. The brokers cannot
 see whether a program has an outbox, or a queue of retries."""
 
 
 class Tried(msgspec.Struct):
-    """What a trial has left, before it is compared."""
+    """The results of one trial, before they are compared with those without faults."""
 
     trial: Trial
     report: TrialReport
@@ -57,7 +57,7 @@ class Tried(msgspec.Struct):
         return self.report.title + " with one record" * self.trial.is_single
 
     def reference_for(self, output: Output) -> Output:
-        """The output, with what this trial has to have in it."""
+        """Return the output with the results that this trial must have in it."""
         if self.expected is not None:
             output = output.expecting(self.expected.get(output.name, []))
         return output if self.before is None else output.following(self.before.get(output.name, []))
@@ -68,7 +68,8 @@ class Recovery(msgspec.Struct):
     tried: Tried
 
     def carry_out(self) -> None:
-        """Fill in the results, and whether the program was stuck or could not finish."""
+        """Let the program finish, and record its results and whether it was stuck or could not
+        finish."""
         run, settle = self.stage.run, self.stage.run.plan.settle
         # Only the commit of later input would prove that the program has passed over the earlier.
         needs_last_commit = run.feeder.expects_commits and not self.stage.portions.after
@@ -93,7 +94,8 @@ class Recovery(msgspec.Struct):
             self.tried.unfinished = stuck
 
     def _await_end(self, quiet_s: float) -> bool:
-        """Returns whether the program has finished, with the restarts that it needs."""
+        """Wait for the program to finish, and restart it if it exits or is stuck. Return whether it
+        finished."""
         run, tried = self.stage.run, self.tried
         while not run.wait(lambda: run.is_done(quiet_s)):
             is_stuck = run.instance.exit_code is None
@@ -110,7 +112,7 @@ class Recovery(msgspec.Struct):
         return True
 
     def _await_late_results(self) -> bool:
-        """Returns whether the program has finished."""
+        """Wait a while for results that are missing. Return False if the program cannot finish."""
         run = self.stage.run
         if Kind.LOST not in self._read():
             return True

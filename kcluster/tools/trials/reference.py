@@ -44,10 +44,10 @@ class Portions(msgspec.Struct, frozen=True):
 
 
 class Observed(msgspec.Struct, frozen=True):
-    """What one reference has shown."""
+    """What one run of the program without faults has shown."""
 
     results: dict[str, list[Result]]
-    """By the name of the output."""
+    """The results, by the name of their output."""
     ends: dict[TopicPartition, int]
     groups: list[str]
     is_share_group: bool
@@ -67,7 +67,7 @@ class Observed(msgspec.Struct, frozen=True):
 
 
 class Reference(msgspec.Struct, frozen=True):
-    """What all references have shown."""
+    """What the runs without faults have shown together. Trials are compared with it."""
 
     first: Observed
     outputs: list[Output]
@@ -117,8 +117,8 @@ class Reference(msgspec.Struct, frozen=True):
 
 
 def observe(setup: Setup, number: int, only: Sequence[Line] | None = None) -> Observed:
-    """Run the reference with this number, from 0. `only` has the input to use, if not all. Raises
-    Unhealthy when the program does not do its work."""
+    """Run the program without faults, as the reference with this number (from 0). `only` has the
+    input to use, if not all. Raises Unhealthy when the program does not do its work."""
     with running(setup, "reference", "without faults") as run:
         feeder = run.feeder
         if number and isinstance(feeder, TopicFeeder):
@@ -164,7 +164,7 @@ def observe(setup: Setup, number: int, only: Sequence[Line] | None = None) -> Ob
 
 
 def _await_first_commit(run: Run) -> None:
-    """Wait until the program has confirmed the first portion, or has shown that it never commits. A
+    """Wait until the program has committed the first portion, or has shown that it never commits. A
     member of a group gets the whole timeout, because Kafka Streams commits every 30 s."""
     setup, feeder = run.setup, run.feeder
     probe_s = max(COMMIT_PROBE_S, setup.plan.settle)
@@ -228,7 +228,8 @@ def _outputs(run: Run) -> list[str]:
 
 
 def reference_of(setup: Setup, runs: Sequence[Observed]) -> Reference:
-    """Raises Unhealthy when the runs give nothing to compare with."""
+    """Combine the runs without faults into what trials are compared with. Raises Unhealthy if they
+    give nothing to compare."""
     plan, first = setup.plan, runs[0]
     names = sorted({name for run in runs for name in run.results if run.results[name]})
     others = first.results.keys() & {STATE, *first.dependencies}

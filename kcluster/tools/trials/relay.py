@@ -45,10 +45,12 @@ class Failure(enum.Enum):
 
 
 class Relay:
-    """It runs in a thread of its own, and one other thread calls its public methods."""
+    """Forwards TCP connections to one address, and makes them fail on demand. It runs in its own
+    thread, and one other thread calls its public methods."""
 
     def __init__(self, address: Address, port: int = 0) -> None:
-        """Without `port`, it takes a free one. Raises OSError if it cannot listen."""
+        """Listen on `port`, or on a free one, and forward to `address`. Raises OSError if it cannot
+        listen."""
         self.address = address
         self.struck = 0
         """How many connections and requests have met the last failure."""
@@ -76,7 +78,8 @@ class Relay:
 
     @contextlib.contextmanager
     def failing(self, failure: Failure, is_due: Callable[[], bool] = bool) -> Iterator[None]:
-        """For LOSE_RESPONSE, each response waits until `is_due` has said whether it is lost."""
+        """Apply a failure during the `with` block. For LOSE_RESPONSE, each response waits until
+        `is_due` has said whether it is lost."""
         self.struck, self._is_due, self._failure = 0, is_due, failure
         try:
             yield

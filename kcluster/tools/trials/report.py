@@ -12,7 +12,7 @@ from kcluster.tools.trials.results import Kind
 
 class Step(msgspec.Struct, frozen=True):
     at_s: float
-    """Since the program began to read."""
+    """When the step happened, in seconds since the program began to read."""
     text: str
 
 
@@ -35,13 +35,13 @@ class TrialReport(msgspec.Struct, frozen=True):
     about: str
     outcome: Literal["same", "differs", "not-provoked", "inconclusive", "not-applicable"]
     reason: str = ""
-    """Why the trial was not provoked, could not have shown a loss, or does not apply."""
+    """Why the trial was not triggered, could not have shown a loss, or does not apply."""
     is_needed: bool = False
     """Whether there is no verdict, because this trial has neither passed nor failed."""
     findings: list[Finding] = []
     steps: list[Step] = []
     exits: int = 0
-    """How often the program has ended by itself."""
+    """How often the program has exited by itself."""
     cluster: str = ""
     """The name of the cluster that `--keep` has kept."""
     topic: str = ""

@@ -47,7 +47,7 @@ Mark = frozenset[tuple[str, str]]
 
 
 class Kind(enum.StrEnum):
-    """What a trial can find, the worst first."""
+    """The kinds of problems that a trial can find, the worst first."""
 
     LOST = "lost"
     ABORTED = "aborted-processed"
@@ -90,14 +90,15 @@ def _cut(text: str) -> str:
 
 
 def _json_object(text: str) -> object:
-    """The object of a text that is one in JSON; otherwise None."""
+    """Return the parsed object if the string is a JSON object, and otherwise None."""
     with contextlib.suppress(ValueError, RecursionError):
         return json.loads(text) if text.startswith("{") else None
     return None
 
 
 def _flat(path: str, value: object) -> Iterator[tuple[str, str]]:
-    """JSON inside a string is divided too, because the order of its keys means nothing."""
+    """Yield the path and the value of each leaf of a JSON value. JSON inside a string is flattened
+    too, because the order of its keys means nothing."""
     if isinstance(value, str):
         value = _json_object(value) or value
     if isinstance(value, dict) and value:
@@ -154,12 +155,12 @@ class Output(msgspec.Struct, frozen=True):
         return bool(is_earlier) or any(step > 0 for step in steps)
 
     def expecting(self, results: list[Result]) -> Output:
-        """This output, with the results that a reference has for another input."""
+        """Return this output with the results that a reference run has for another input."""
         return replace(self, results=_last_values(results) if self.by_last_value else results)
 
     def following(self, before: list[Result]) -> Output:
-        """This output, for a trial in which one record leads from `before` to the results. A row
-        that is still as it was before has then lost that record."""
+        """Return this output for a trial in which one record leads from `before` to the results. A
+        row that is still as it was before has then lost that record."""
         before = self.expecting(before).results
         earlier = self.marks(before).keys() - self.marks(self.results).keys()
         output = with_history(self, [before, self.results])
@@ -182,7 +183,7 @@ class Output(msgspec.Struct, frozen=True):
         return {key: [*map(self.mark, own)] for key, own in _by_key(results).items()}
 
     def contrast(self, one: Result, word: str, other: Result) -> str:
-        """Two results with the same key, in the first fields in which they differ."""
+        """Describe two results with the same key by the first fields in which they differ."""
         fields = [*dict.fromkeys([*one.fields, *other.fields])]
         differing = [
             each
@@ -215,8 +216,9 @@ def learn(
     may_have_order: bool,
     ignored: Set[str] = frozenset(),
 ) -> Output:
-    """Raises Unhealthy when the references differ so much that nothing is left to compare. The
-    `ignored` fields count as varying."""
+    """Work out from the runs without faults which fields of an output to compare, and how. Raises
+    Unhealthy when the references differ so much that nothing is left to compare. The `ignored`
+    fields count as varying."""
     ignored = ignored & {field for result in references[0] for field in result.fields}
     whole = _output(name, references, _varying(references) | ignored)
     if not _agree(whole, references):
@@ -347,8 +349,8 @@ def _last_values(results: Iterable[Result]) -> list[Result]:
 def compare(
     output: Output, results: list[Result], demanded: list[Result] | None = None
 ) -> list[Difference]:
-    """How the results of a trial differ. `demanded` has the results that must be there, if not all
-    of the references must."""
+    """Return how the results of a trial differ from those without faults. `demanded` has the
+    results that must be there, if not all of the references must."""
     examples: dict[Kind, list[str]] = {kind: [] for kind in Kind}
     if output.by_last_value:
         found = _compare_last_values(output, results, demanded)

@@ -76,14 +76,14 @@ class Stopped(KclusterError):
 
 
 class ProgramEnded(Unhealthy):
-    """The program has ended without a fault."""
+    """The program has exited although no fault was injected."""
 
     is_success = False
     """Whether its exit code was 0, as that of a batch job is."""
 
 
 class Setup(msgspec.Struct):
-    """What all runs have in common."""
+    """The plan, the input and the state that all runs of `kcluster test-app` share."""
 
     plan: Plan
     inputs: list[InputFile]
@@ -116,7 +116,8 @@ class Setup(msgspec.Struct):
 
     @contextlib.contextmanager
     def run_number(self) -> Iterator[int]:
-        """The lowest number from 1 that no other run has. So few databases are enough."""
+        """Reserve the lowest number from 1 that no other run has, so that few databases are
+        enough."""
         with _numbering:
             number = next(each for each in itertools.count(1) if each not in self.run_numbers)
             self.run_numbers.add(number)
@@ -137,7 +138,8 @@ class Setup(msgspec.Struct):
 
 
 class Run:
-    """Create it with `running`. One thread uses it."""
+    """One run of the user's program on its own cluster. Create it with `open_run`. Only one thread
+    uses it."""
 
     def __init__(
         self, setup: Setup, plan: Plan, title: str, cluster: Cluster, programs: Programs,
@@ -147,7 +149,7 @@ class Run:
         self.setup, self.plan, self.title = setup, plan, title
         self.cluster, self.programs, self.dependencies = cluster, programs, dependencies
         self.instances: list[Instance] = []
-        """The last one is restarted when it ends."""
+        """The instances of the program. The last one is restarted when it exits."""
         self.steps: list[Step] = []
         self.usages: set[Usage] = set()
         self.exits = 0
@@ -189,7 +191,7 @@ class Run:
         return [self._items[line] for line in lines]
 
     def send(self, items: Sequence[Item], *, is_last: bool = False) -> None:
-        """`is_last`: the fault is over."""
+        """Give the program these input records. `is_last` means that the fault is over."""
         was_idle = self.is_idle
         self.feeder.send(items, is_last=is_last)
         if was_idle or (self.setup.is_job and not self.instance.is_started):
@@ -204,8 +206,8 @@ class Run:
         return self.instances[-1]
 
     def add_instance(self, *, shares_directory: bool = False) -> None:
-        """With `--state`, instances always share their directory, because the database may be in
-        it."""
+        """Prepare another instance of the program. With `--state`, instances always share their
+        directory, because the database may be in it."""
         environment = environment_of(self.cluster, self.plan.env)
         environment |= self.dependencies.variables
         log = self.cluster.directory / "logs" / f"program-{len(self.instances) + 1}.log"
@@ -232,7 +234,7 @@ class Run:
 
     @property
     def is_idle(self) -> bool:
-        """Whether the program has exited with 0 after it had confirmed its input."""
+        """Whether the program has exited with 0 after it had committed its input."""
         if self.instance.exit_code != 0 or self.plan.feed:
             return False
         # Kafka Streams exits with 0 after an error too, so only a job may leave something over.
@@ -261,7 +263,8 @@ class Run:
         self.started("" if self.setup.is_job else self.start())
 
     def started(self, why_not: str) -> None:
-        """End the first start, with the result of `start`."""
+        """Let other runs start their programs, and raise Unhealthy if `why_not`, the result of
+        `start`, is not empty."""
         self.let_others_start()
         if why_not:
             raise self.failure(why_not)
@@ -327,8 +330,8 @@ class Run:
         self, is_over: Callable[[], object], seconds: float | None = None,
         what: str = "the program to confirm its input",
     ) -> bool:  # fmt: skip
-        """Wait until `is_over` is true. Returns False when the program has ended, or after
-        `seconds`. By default, that is when the program has confirmed nothing for the timeout."""
+        """Wait until `is_over` is true. Returns False when the program has exited, or after
+        `seconds`. By default, that is when the program has committed nothing for the timeout."""
         begun_s = time.monotonic()
         for _ in self._polls(what, self.stall_limit_s if seconds is None else seconds):
             exit_code = self.instance.exit_code
@@ -359,7 +362,8 @@ class Run:
                 return
 
     def _polls(self, what: str, limit_s: float) -> Iterator[None]:
-        """Yields at intervals, and reports a long wait for `what` once. Raises Stopped."""
+        """Yield at each polling interval, and report a long wait for `what` once. Raises
+        RunsCancelled."""
         report_s = time.monotonic() + LONG_WAIT_S
         while True:
             yield
@@ -377,7 +381,7 @@ class Run:
         return self.plan.timeout + self.setup.commit_s
 
     def refresh(self) -> None:
-        """Read what the program has written and confirmed."""
+        """Read what the program has written and committed."""
         admin, now_s = self.cluster.own_admin, time.monotonic()
         self.dependencies.check()
         accepted = sum(len(sink.results) for sink in self.dependencies.sinks.values())
@@ -424,11 +428,11 @@ class Run:
 
     @property
     def quiet_s(self) -> float:
-        """For how long nothing was written or confirmed."""
+        """For how long nothing was written or committed, in seconds."""
         return time.monotonic() - self._changed_s
 
     def is_done(self, quiet_s: float) -> bool:
-        """Whether the program has confirmed its input, and has been quiet for this time since. A
+        """Whether the program has committed its input, and has been quiet for this time since. A
         service has to be running, and a job has to have exited."""
         if not self.is_idle and (self.setup.is_job or self.instance.exit_code is not None):
             return False
@@ -440,8 +444,9 @@ class Run:
     # --- results --------------------------------------------------------------------------
 
     def results(self, output: str, timeout_s: float = 0) -> list[Result]:
-        """The committed records of a topic, in the order of each partition, the requests to an HTTP
-        sink, or the state. `timeout_s` limits the command of `--state`."""
+        """Return the results of an output: the committed records of a topic, in the order of each
+        partition, the requests to an HTTP sink, or the state. `timeout_s` limits the command of
+        `--state`."""
         if sink := self.dependencies.sinks.get(output):
             return [*sink.results]
         if output == STATE:
@@ -486,8 +491,8 @@ def stale_state() -> Unhealthy:
 
 @contextlib.contextmanager
 def running(setup: Setup, name: str, title: str, *, is_kept: bool = False) -> Iterator[Run]:
-    """A new cluster with the topics for the program, which is not started yet. With `is_kept`, its
-    data stays, unless the block raises an exception."""
+    """Start a new cluster with the topics for the program, and yield a run whose program is not
+    started yet. With `is_kept`, its data stays, unless the block raises an exception."""
     plan = setup.plan
     description = copy.copy(setup.description)
     description.name = name = f"{name}-{os.getpid()}-{next(_cluster_numbers)}"

@@ -28,8 +28,9 @@ class Schemas:
             self._client.close()
 
     def encoded(self, file: InputFile) -> list[Item]:
-        """The records of a file. Keys and values are encoded if the registry has the subject
-        TOPIC-key or TOPIC-value. Raises UsageError when one does not fit its schema."""
+        """Return the records of a file, each with its topic. Keys and values are encoded if the
+        registry has the subject TOPIC-key or TOPIC-value. Raises UsageError when one does not fit
+        its schema."""
         records = file.records
         if self._client is not None:
             encode = topic_encoder(self._client, file.topic)

@@ -34,7 +34,7 @@ Faults = contextlib.AbstractContextManager[list[BegunFault]]
 
 
 class NotProvoked(KclusterError):
-    """The failure did not happen. The message says why."""
+    """A trial could not trigger its failure. The message says why."""
 
 
 class NotApplicable(KclusterError):
@@ -42,7 +42,8 @@ class NotApplicable(KclusterError):
 
 
 class Stage(msgspec.Struct):
-    """A run, with what its trial knows of the program."""
+    """What the function of a trial works with: the running program, its input, and steps to inject
+    faults and wait."""
 
     run: Run
     reference: Reference
@@ -50,13 +51,13 @@ class Stage(msgspec.Struct):
     output: str
     """The output whose writes fail, or the dependency."""
     is_second_try: bool
-    """Whether a first try has not provoked the failure."""
+    """Whether a first try has not triggered the failure."""
     is_rest_sent: bool = False
     """Whether the trial itself has sent the portion that comes after the fault."""
     outlasted_s: float = 0
     """The length of a refusal at whose end the program had not given up yet."""
     results_under_fault: dict[str, list[Result]] | None = None
-    """The results at the end of a dependency's failure, if the program has confirmed its input."""
+    """The results at the end of a dependency's failure, if the program has committed its input."""
 
     @property
     def fails_all_partitions(self) -> bool:
@@ -106,7 +107,8 @@ class Stage(msgspec.Struct):
     # --- faults ---------------------------------------------------------------------------
 
     def one_write(self, **effect: Any) -> Faults:
-        """A fault of the Produce requests for the busiest partition of the output."""
+        """Return a context manager that injects a fault into the Produce requests for the output's
+        busiest partition."""
         partition = None if self.fails_all_partitions else self.partition.partition
         return self.faults(self._of_writes([self.output], partition=partition, **effect))
 
@@ -114,7 +116,8 @@ class Stage(msgspec.Struct):
         return self.faults(self._of_writes(self.reference.topics, **effect))
 
     def _of_writes(self, topics: Iterable[str], **effect: Any) -> Iterator[dict[str, Any]]:
-        """If the program writes to its own input, only its own clients meet the fault there."""
+        """Yield the arguments of a Produce fault for each topic. If the program writes to its own
+        input, only its own clients get the fault there."""
         for topic in topics:
             is_input = topic in self.run.plan.inputs
             for client_id in self.run.writers(topic) if is_input else [None]:
@@ -143,7 +146,7 @@ class Stage(msgspec.Struct):
     # --- waiting --------------------------------------------------------------------------
 
     def provoke(self, is_provoked: Callable[[], object], missing: str) -> None:
-        """Wait until the program has met the fault. Raises NotProvoked if it is done first."""
+        """Wait until the program has met the fault. Raises NotTriggered if it is done first."""
         run = self.run
         run.wait(
             lambda: is_provoked() or run.is_done(run.plan.settle),
@@ -159,13 +162,13 @@ class Stage(msgspec.Struct):
         self.provoke(lambda: hits(faults), "the program did not commit in time")
 
     def allow_commit(self) -> None:
-        """Give a program that does not wait for its writes the time to confirm its input."""
+        """Give a program that does not wait for its writes the time to commit its input."""
         run = self.run
         run.wait(lambda: run.feeder.is_confirmed, self.commit_limit_s, "a commit that is too early")
         run.note(f"confirmed meanwhile: {run.feeder.position_text}")
 
     def outlast_retries(self, refused: Callable[[], int]) -> None:
-        """Wait until the program gives up a write that is refused: until it has confirmed all input
+        """Wait until the program gives up a write that is refused: until it has committed all input
         and stopped trying, has written a dead letter, or has exited. A program that retries for the
         time of `--refuse-for` counts as one that retries for ever. `refused` counts its tries.
 
@@ -208,5 +211,5 @@ class Stage(msgspec.Struct):
 
 
 def hits(faults: list[BegunFault]) -> int:
-    """How many requests have met these faults."""
+    """Return how many requests have triggered these faults."""
     return sum(fault.struck for fault in faults)

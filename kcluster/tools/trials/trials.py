@@ -1,4 +1,4 @@
-"""The table of trials. Each provokes one failure at the worst moment.
+"""The table of trials. Each triggers one failure at the worst moment.
 
 The function of a trial returns when its fault is over. `engine.py` then gives the program the rest
 of the input. All that other modules know of a trial is in its row of `ROWS`.
@@ -38,7 +38,8 @@ class Need(enum.Enum):
 
 
 class Trial(msgspec.Struct, frozen=True):
-    """A row of the table of trials, or one run of it."""
+    """Describes one trial: the fault that it triggers, what it can find, and the programs it
+    applies to. A copy with `output` or `is_single` set describes one run of it."""
 
     name: str
     about: str
@@ -49,7 +50,7 @@ class Trial(msgspec.Struct, frozen=True):
     is_safe: Callable[[causes.Usage], bool] = lambda usage: False
     """If this is true of all clients, the verdict does not need the trial either."""
     is_optional: bool = False
-    """Whether the verdict never needs the trial to be provoked."""
+    """Whether the verdict never needs the trial to be triggered."""
     variant: str = ""
     """Rows with the same name, output and variant are reported as one trial."""
     routes: Collection[Route] = ()
@@ -121,7 +122,7 @@ class Trial(msgspec.Struct, frozen=True):
         return name if self.fails_output and (self.routes or name in reference.topics) else ""
 
     def check_applies(self, setup: Setup, reference: Reference) -> None:
-        """Raises NotApplicable."""
+        """Raise NotApplicable if the program does not meet a requirement of this trial."""
         plan, output = setup.plan, self.output or reference.main_output
         is_met = {
             Need.INPUT_TOPIC: not plan.feed,

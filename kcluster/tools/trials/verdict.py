@@ -1,4 +1,4 @@
-"""Compares what the trials have left with the references, and comes to a verdict."""
+"""Compares the results of the trials with the references, and comes to a verdict."""
 
 from __future__ import annotations
 
@@ -29,7 +29,8 @@ def needs_third_reference(reference: Reference, tried: Tried) -> bool:
 
 
 def _results(output: Output, tried: Tried) -> list[Result]:
-    """Leaves out the result that a malformed record may have: the first one that is new."""
+    """Return a trial's results in an output, without the one that a malformed record may have: the
+    first that is new."""
     results = tried.results.get(output.name, [])
     if not tried.trial.has_malformed_record or output.by_last_value:
         return results
@@ -73,7 +74,8 @@ def _losses(
 
 
 def compared(setup: Setup, reference: Reference, tried: Tried) -> TrialReport:
-    """The report of one run of a trial, with its findings."""
+    """Compare one run of a trial with the runs without faults, and return its report with the
+    findings."""
     report, trial = tried.report, tried.trial
     if report.reason:
         return report
@@ -101,8 +103,9 @@ def compared(setup: Setup, reference: Reference, tried: Tried) -> TrialReport:
 def _with_unknown_letters(
     setup: Setup, reference: Reference, tried: Tried, report: TrialReport
 ) -> TrialReport:
-    """Records that went to an otherwise empty topic may refer to their input in a way that kcluster
-    does not know. If there are enough of them for the missing results, these may be lost or not."""
+    """Make the report inconclusive if dead letters may explain its losses. Records that went to an
+    otherwise empty topic may refer to their input in a way that kcluster does not know. If there
+    are enough of them for the missing results, these may be lost or not."""
     losses = {one.output: one.count for one in report.findings if one.kind is Kind.LOST}
     if not (losses and tried.diverted):
         return report
@@ -123,7 +126,8 @@ def cause_of(
     trial: Trial, difference: Difference, usages: Collection[causes.Usage], is_topic: bool,
     *, has_feed: bool,
 ) -> causes.Cause:  # fmt: skip
-    """`is_topic` says whether the difference is in a topic."""
+    """Return the likely cause of a difference that a trial has found. `is_topic` says whether the
+    difference is in a topic."""
     kind = difference.kind
     writers = [usage for usage in usages if usage.acks is not None]
     if kind in (Kind.STUCK, Kind.CRASH_LOOP):
@@ -150,8 +154,8 @@ def cause_of(
 
 
 def _merged(runs: Sequence[TrialReport]) -> TrialReport:
-    """One report for the runs of a trial, such as that with many records under the fault and that
-    with a single one. The trial has passed only if all of them have that apply."""
+    """Choose one report for the runs of a trial, such as that with many records under the fault and
+    that with a single one. The trial has passed only if all of them have that apply."""
     runs = [run for run in runs if run.outcome != "not-applicable"] or runs
     has_failed = [run for run in runs if any(finding.fails for finding in run.findings)]
     has_lost = [run for run in runs if any(one.kind is Kind.LOST for one in run.findings)]
@@ -162,7 +166,7 @@ def _merged(runs: Sequence[TrialReport]) -> TrialReport:
 
 
 def described(report: Report, setup: Setup, reference: Reference) -> Report:
-    """The report, with what the references have shown."""
+    """Return the report with what the runs without faults have shown about the program."""
     outputs = [
         OutputReport(
             output.name, len(output.results), output.varying, output.by_last_value,
@@ -179,7 +183,7 @@ def described(report: Report, setup: Setup, reference: Reference) -> Report:
 
 
 def judged(report: Report, setup: Setup, reference: Reference, tried: list[Tried]) -> Report:
-    """The report, with its trials and its verdict."""
+    """Return the report with the outcome of each trial and the overall verdict."""
     runs: dict[str, list[TrialReport]] = {}
     for one in tried:
         # The single record may be one that needs no request.

@@ -1,7 +1,7 @@
 """This package watches, explains and draws consumer, share and streams groups.
 
 watch        fetches the groups, their members and their offsets
-course       computes the lag of a group, its rate, and when it will have caught up
+lag_history  computes the lag of a group, its rate, and when it will have caught up
 why          says why a group is behind, and why members are idle
 rebalances   says why a group has rebalanced
 rows         draws the summary of a group, and the rows of its members and partitions

@@ -36,8 +36,8 @@ SLOW_RATE: Final = "10"
 
 
 def _is_active(host: Host, group: WatchedGroup, what: str) -> bool:
-    """Whether the group has members. A box then says that `what` is not possible, and which
-    programs have to stop."""
+    """Return whether the group has members. If so, show a dialog that says that `what` is not
+    possible, and which programs have to stop."""
     if not group.members:
         return False
     programs = [f"{member.client_id} at {member.host}" for member in group.members]
@@ -58,7 +58,7 @@ class Target(NamedTuple):
     option: str
     """The option of `kcluster group reset`."""
     text: str
-    """Its value."""
+    """The value of that option."""
     to: From | int
     """The position, or by how many records to move forward."""
 
@@ -147,8 +147,9 @@ def preview(
     after: Mapping[TopicPartition, int],
     deleted: Mapping[TopicPartition, int],
 ) -> list[str]:
-    """What a reset changes, a line for each partition, and what it means for the readers.
-    `deleted` counts the unread records that are gone, and so cannot be skipped."""
+    """Return lines that describe a reset: the change in each partition, and how many records will
+    be read again or skipped. `deleted` counts the unread records that are gone, and so cannot be
+    skipped."""
     moves = {tp: at - before[tp] for tp, at in after.items() if tp in before}
     again = sum(max(0, -by) for by in moves.values())
     skipped = sum(max(0, by - deleted.get(tp, 0)) for tp, by in moves.items())

@@ -1,11 +1,11 @@
-"""The course of a consumer group: its lag, how fast it reads, and when it will have caught up.
+"""Tracks a consumer group over time: its lag, how fast it reads, and when it will have caught up.
 
 Members commit their offsets every few seconds, so the lag of a healthy group rises between two
 commits and falls at each. Rates are therefore measured from one commit to another, and the lag is
 judged by its lowest values.
 
-Records below the log start are deleted. They are no lag, and a group whose committed offset jumps
-over them has not read them.
+Records below the log start are deleted. They do not count as lag, and a group whose committed
+offset jumps over them has not read them.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from typing import Final, NamedTuple
 from kcluster.basics.model import TopicPartition, duration_text
 
 CELL_MS: Final = 5_000
-"""The graph of the lag has one bar for this time: its lowest value."""
+"""The time that one bar of the lag graph covers. The bar shows the lowest lag in that time."""
 CELLS_MAX: Final = 240
 
 WINDOW_MS: Final = 15_000
 """Rates are measured over this time. Java's consumer commits every 5 s."""
 SAMPLES_MIN: Final = 4
-"""As many samples are kept even if they are older."""
+"""This many samples are kept even if they are older than WINDOW_MS."""
 MEASURED_MS: Final = 6_000
 """Rates are not known before samples cover this time."""
 STUCK_MS: Final = 10_000
@@ -54,14 +54,15 @@ class Sample(NamedTuple):
     """The lag of a share group, as the brokers count it."""
 
     def reached(self, tp: TopicPartition) -> int:
-        """The committed offset. A share group finishes records in any order, and Kafka stores its
-        start offset late, so it gets the offset from which a consumer group has the same lag."""
+        """Return the group's committed offset in a partition. A share group finishes records in any
+        order, and Kafka stores its start offset late, so it gets the offset from which a consumer
+        group has the same lag."""
         if tp in self.unfinished and tp in self.ends:
             return max(self.committed[tp], self.ends[tp] - self.unfinished[tp])
         return self.committed[tp]
 
     def position(self, tp: TopicPartition) -> int:
-        """The first offset that the group can still read."""
+        """Return the first offset of a partition that the group can still read."""
         return max(self.reached(tp), self.starts.get(tp, 0))
 
     def lag_of(self, tp: TopicPartition) -> int | None:
@@ -70,7 +71,7 @@ class Sample(NamedTuple):
         return max(0, self.ends[tp] - self.position(tp))
 
     def read_since(self, before: Sample, partitions: Iterable[TopicPartition]) -> int:
-        """How many records of these partitions the group has read since the sample `before`.
+        """Return how many records of these partitions the group has read since the sample `before`.
 
         An offset that moves below the log start is no jump: the member reads records that it
         fetched before they were deleted."""
@@ -98,7 +99,7 @@ class Course:
         self.samples: deque[Sample] = deque()
         """The samples of the last WINDOW_MS, oldest first."""
         self._cells: deque[tuple[int, int]] = deque(maxlen=CELLS_MAX)
-        """(time // CELL_MS, lowest lag)"""
+        """The bars of the lag graph, as (time // CELL_MS, lowest lag)."""
 
     # --- data -----------------------------------------------------------------------------
 
@@ -110,7 +111,7 @@ class Course:
         starts: Mapping[TopicPartition, int],
         unfinished: Mapping[TopicPartition, int] | None = None,
     ) -> None:
-        """The arguments are those of `Sample`."""
+        """Add a sample of the group's offsets. The arguments are the fields of `OffsetSample`."""
         unfinished = unfinished or {}
         if self.lag is None:
             self.samples.clear()  # What a group reads before its first commit is not known.
@@ -150,7 +151,8 @@ class Course:
         self._cells.append((cell, lag))
 
     def restart(self) -> None:
-        """Measure the rates anew, because other members read now."""
+        """Discard all samples but the last, so that the rates are measured again after the members
+        have changed."""
         while len(self.samples) > 1:
             self.samples.popleft()
 
@@ -158,7 +160,7 @@ class Course:
 
     @property
     def lag(self) -> int | None:
-        """None while the group has not committed an offset."""
+        """The total lag of the group, or None while it has not committed an offset."""
         if not self.samples or not self.samples[-1].committed:
             return None
         return self.samples[-1].lag
@@ -172,7 +174,8 @@ class Course:
 
     @property
     def deleted(self) -> dict[TopicPartition, int]:
-        """How many records were deleted before the group read them, where there are any."""
+        """The number of records that were deleted before the group read them, for each partition
+        that has any."""
         if not self.samples:
             return {}
         last = self.samples[-1]
@@ -180,8 +183,8 @@ class Course:
         return {tp: count for tp, count in counts if count}
 
     def cells(self, count: int) -> list[int | None]:
-        """The lag in the last `count` cells of the graph, the newest last. None where there was no
-        sample."""
+        """Return the lag for the last `count` bars of the graph, the newest last. A bar without a
+        sample is None."""
         if not self._cells:
             return [None] * count
         known, last = dict(self._cells), self._cells[-1][0]
@@ -208,8 +211,8 @@ class Course:
         return 1000 * (self.samples[-1].written - self.samples[0].written) / self._length_ms
 
     def read_of(self, *partitions: TopicPartition) -> float | None:
-        """The rate at which the group reads these partitions together, in records a second. A
-        member often reads one after the other, so the sum of their rates would be too high."""
+        """Return the rate at which the group reads these partitions together, in records a second.
+        A member often reads one after the other, so the sum of their rates would be too high."""
         samples = [each for each in self.samples if any(tp in each.committed for tp in partitions)]
         steps = (now.read_since(before, partitions) for before, now in itertools.pairwise(samples))
         totals = itertools.accumulate(steps, initial=0)
@@ -280,7 +283,8 @@ class Course:
 
 
 def _rate(points: Sequence[tuple[int, int]]) -> float | None:
-    """Records a second, from (time in ms, offset) at each sample. None while it is not known.
+    """Return the rate in records per second, or None while it is not known. `points` has (time in
+    ms, offset) for each sample.
 
     It is measured from the first change of the offset to the last one. If the next change is
     overdue, the time until now counts, too."""

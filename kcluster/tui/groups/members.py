@@ -19,7 +19,7 @@ MEMBERS_MAX: Final = 20
 
 class StartedMember:
     def __init__(self, client_id: str, cluster: str, group: str, arguments: Sequence[str]) -> None:
-        """`arguments` are those of `kcluster consume`."""
+        """Start a consumer in a worker process. `arguments` are those of `kcluster consume`."""
         self.client_id = client_id
         self.group = group
         task = client_id, [*arguments, "-c", cluster]
@@ -39,12 +39,12 @@ class StartedMember:
         self._process.kill()
 
     def end(self) -> None:
-        """The TUI ends. The member leaves the group, but does not take long for it."""
+        """Make the member leave the group quickly, because the TUI exits."""
         self._worker.stop()
 
     def wait(self) -> str:
-        """Wait in a thread until the process has ended. Returns the error with which it failed, or
-        "" if it was stopped or killed."""
+        """Block until the process has exited; call this in a thread. Return the error with which it
+        failed, or "" if it was stopped or killed."""
         try:
             self._worker.result()
         except KclusterError as error:
@@ -60,7 +60,7 @@ class StartedMembers:
         self._numbers = itertools.count(1)
 
     def start(self, cluster: str, group: str, arguments: Sequence[str]) -> StartedMember | None:
-        """None when MEMBERS_MAX members run."""
+        """Start a member and return it. Return None if MEMBERS_MAX members are running already."""
         if len(self._running()) >= MEMBERS_MAX:
             return None
         member = StartedMember(f"screen-{next(self._numbers)}", cluster, group, arguments)
@@ -68,7 +68,7 @@ class StartedMembers:
         return member
 
     def of(self, group: str) -> list[StartedMember]:
-        """The members of this group, the newest last."""
+        """Return the running members of this group, the newest last."""
         return [each for each in self._running() if each.group == group]
 
     def find(self, member: GroupMember) -> StartedMember | None:

@@ -31,8 +31,8 @@ def group_journal(group: str) -> JournalSummary[GroupHistory]:
 
 
 def history_rows(history: GroupHistory, width: int) -> list[Line]:
-    """The rebalances with their details, the newest first. Before them come the records that a
-    share group has not accepted."""
+    """Return the lines that show a group's rebalances with their details, the newest first. Before
+    them come the records that a share group has not accepted."""
     newest = history.entries[-ENTRIES_MAX:]
     said = [TextLine(*line) for line in returned_lines(history.returned)]
     said += [line for entry in reversed(newest) for line in lines_of(entry)]
@@ -49,7 +49,7 @@ def history_rows(history: GroupHistory, width: int) -> list[Line]:
 
 
 def event_rows(events: Sequence[ClusterEvent], width: int) -> list[Line]:
-    """The texts of events with their times, the newest first."""
+    """Return the lines that show events with their times, the newest first."""
     newest = reversed(events[-ENTRIES_MAX:])
     return [row for each in newest for row in _rows(TextLine(each.at_ms, "head", each.text), width)]
 

@@ -35,7 +35,7 @@ GRAPH_MAX = 60
 BAR_MAX = 40
 """The width of the bar of a partition that has all of the lag."""
 LOW = 10
-"""The graph of a lag that never exceeds this is as high as if it did: such a lag is nothing."""
+"""The minimum scale of the lag graph, so that a negligible lag does not fill it."""
 
 ASSIGNOR_FROM = 100
 """A summary of this width also names the assignor."""
@@ -52,7 +52,7 @@ OFFSET, LAG, RATE = 13, 8, 9
 
 
 def state(group: WatchedGroup) -> tuple[str, str]:
-    """The state as a word, and its style."""
+    """Return the state of a group as a word, and the style in which to draw it."""
     if group.state in REBALANCES:
         return "rebalances", "warn"
     if group.state == NOT_READY:
@@ -61,7 +61,7 @@ def state(group: WatchedGroup) -> tuple[str, str]:
 
 
 def graph(course: Course, width: int, symbols: Symbols, height: int = 1) -> list[Line]:
-    """The lag of the last minutes as bars of this height, the newest on the right."""
+    """Draw the lag of the last minutes as bars of this height, the newest on the right."""
     cells = course.cells(width)
     highest = max(LOW, *(each or 0 for each in cells)) if cells else LOW
     style = "warn" if course.is_growing else "graph"
@@ -78,7 +78,7 @@ def graph(course: Course, width: int, symbols: Symbols, height: int = 1) -> list
 
 
 def whole_minutes(width: int) -> int:
-    """The width of a graph that shows whole minutes and has room in `width` cells."""
+    """Return the width of a graph that shows whole minutes and fits into `width` cells."""
     minute = 60_000 // CELL_MS
     return max(0, min(GRAPH_MAX, width) // minute * minute)
 
@@ -95,8 +95,8 @@ def rate(per_s: float | None) -> str:
 def summary(
     group: WatchedGroup, watch: GroupWatch, width: int, symbols: Symbols, *, tall: int = 1
 ) -> list[Line]:
-    """State, lag and outlook, why the group is behind, what it has missed, and why members are
-    idle. `tall` is the height of the graph."""
+    """Draw the summary of a group: its state and lag, when it will catch up, why it is behind, what
+    it has missed, and why members are idle. `tall` is the height of the graph."""
     word, style = state(group)
     course = group.course
     assignor = clean(group.described.protocol) if group.described is not None else ""
@@ -133,7 +133,7 @@ def summary(
 
 
 def _labelled(label: str, text: str, width: int, style: str = "") -> list[Line]:
-    """The text in as many lines as it needs, the first of them with a label."""
+    """Wrap the text into lines, and put the label in front of the first."""
     parts = textwrap.wrap(clean(text), max(20, width - LABEL - 1)) or [""]
     return labelled((left(f" {label}", LABEL), "label"), parts, style)
 
@@ -142,14 +142,14 @@ def _labelled(label: str, text: str, width: int, style: str = "") -> list[Line]:
 
 
 class GroupRow(NamedTuple):
-    """A member, or one of its partitions."""
+    """A row in the table of a group: a member, or one of its partitions."""
 
     member: GroupMember | None
-    """None for partitions that no member reads."""
+    """The member, or None for partitions that no member reads."""
     tp: TopicPartition | None = None
-    """None in the row of the member itself."""
+    """The partition, or None in the row of the member itself."""
     partitions: Sequence[TopicPartition] = ()
-    """In the row of a member: all that it has."""
+    """All partitions of the member. Only set in the row of the member itself."""
     records: ShareRange | None = None
     """In a row below a partition of a share group: some of its records in flight."""
     more: int = 0
@@ -159,7 +159,8 @@ class GroupRow(NamedTuple):
 
 
 def by_member(group: WatchedGroup) -> list[GroupRow]:
-    """Each member with its partitions below it, and at the end those without a member."""
+    """Return a row for each member with its partitions below it, and then the partitions without a
+    member."""
     if group.is_shared:
         return _shared(group, group.partitions)
     rows = []
@@ -177,7 +178,7 @@ def by_member(group: WatchedGroup) -> list[GroupRow]:
 
 
 def by_lag(group: WatchedGroup) -> list[GroupRow]:
-    """The partitions, those with the largest lag first."""
+    """Return a row for each partition, those with the largest lag first."""
     owners, course = group.owners(), group.course
     ordered = sorted(group.partitions, key=lambda tp: (-(course.lag_of(tp) or 0), tp))
     if group.is_shared:
@@ -186,7 +187,8 @@ def by_lag(group: WatchedGroup) -> list[GroupRow]:
 
 
 def _shared(group: WatchedGroup, partitions: Sequence[TopicPartition]) -> list[GroupRow]:
-    """The partitions of a share group, each with its unfinished records, and then its members."""
+    """Return the rows of a share group: each partition with its unfinished records, and then the
+    members."""
     from kcluster.observe.shares import unfinished  # noqa: PLC0415 - few have share groups
 
     rows = []
@@ -205,7 +207,7 @@ def longest_name(group: WatchedGroup) -> int:
 
 
 def _name_width(width: int, longest: int) -> int:
-    """A long name takes the room of the bars."""
+    """Return the width of the name column. A long name takes space from the lag bars."""
     rest = width - 2 * OFFSET - LAG - RATE
     return max(NAME_MIN, min(NAME_USUAL, rest - 12), min(longest, rest))
 
@@ -227,8 +229,8 @@ def line(
     *,
     with_member: bool = False,
 ) -> Line:
-    """`longest` is the result of `longest_name`. `with_member` adds the member to the row of a
-    partition."""
+    """Draw one row of a group's table. `longest` is the result of `longest_name`. `with_member`
+    adds the member to the row of a partition."""
     wide = _name_width(width, longest)
     if group.is_shared and (row.tp is None or row.records is not None or row.more):
         return _shared_line(row, group, wide)
@@ -259,7 +261,8 @@ def line(
 
 
 def _member_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
-    """`wide` is the width of the column for names. Long facts take what the name leaves free."""
+    """Draw the row of a member. `wide` is the width of the name column; long details also use the
+    space that the name leaves free."""
     course, member, own = group.course, row.member, row.partitions
     who, style = ("no member", "warn") if member is None else (name(member), "title")
     host = f"  {clean(member.host)}" if member is not None and member.host else ""
@@ -313,7 +316,7 @@ def _shared_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
 
 
 def shown(rows: Sequence[GroupRow], room: int) -> tuple[Sequence[GroupRow], int]:
-    """The rows for which there is room, and how many are left out."""
+    """Return the rows that fit into `room` lines, and how many are left out."""
     if len(rows) <= room:
         return rows, 0
     return rows[: room - 1], len(rows) - room + 1

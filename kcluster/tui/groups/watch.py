@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 EVERY_S: Final = 1.0
 EXTERNAL_EVERY_S: Final = 2.0
-"""The ends of the logs of an external cluster do not arrive more often."""
+"""The poll interval for an external cluster, whose log end offsets do not arrive more often."""
 SHARE: Final = 0.005
 """A page uses at most this share of a core to ask for groups: large responses come less often."""
 
@@ -76,7 +76,8 @@ class GroupFeed:
         """How long to wait before the next `fetch`."""
 
     def fetch(self, shown: Collection[str]) -> FetchedGroups:
-        """`shown`: the names of the groups that the page shows. New groups are described, too."""
+        """Fetch the groups and their offsets. `shown` has the names of the groups that the page
+        shows. New groups are described, too."""
         began_s = time.thread_time()
         admin = self.connections.admin()
         is_first, self._last_admin = admin is not self._last_admin, admin
@@ -117,14 +118,15 @@ class WatchedGroup:
     listing: GroupListing
     course: Course = field(default_factory=Course)
     described: Group | None = None
-    """None until the group has been described."""
+    """The group's description with its members, or None until it has been fetched."""
     state: str = ""
     rebalances_since_ms: int | None = None
-    """Since when partitions are being assigned anew; None if they are not."""
+    """When the current rebalance was first seen, or None if the group is not rebalancing."""
     topics: set[str] = field(default_factory=set)
     """The topics of `partitions`. The filter searches them for all groups."""
     in_flight: InFlight = field(default_factory=dict)
-    """Known only for a share group that is shown, in a cluster of this machine."""
+    """The records in flight. They are known only for a share group that is shown, in a local
+    cluster."""
 
     def describe(self, group: Group) -> None:
         before = self.described
@@ -227,7 +229,8 @@ class GroupWatch:
                 watched.rebalances_since_ms = found.at_ms
 
     def worst_first(self) -> list[WatchedGroup]:
-        """The groups that read, but too slowly, come first, then those with the largest lag."""
+        """Return the groups sorted by urgency: first those that have members but fall behind, then
+        those with the largest lag."""
 
         def key(group: WatchedGroup) -> tuple[bool, int, str]:
             is_losing = group.course.is_growing and bool(group.members)
@@ -238,7 +241,8 @@ class GroupWatch:
         return self._worst_first
 
     def high_watermark(self, tp: TopicPartition) -> int | None:
-        """Where consumers read up to; None while the partition has no leader that responds."""
+        """Return the high watermark of a partition, or None while it has no leader that
+        responds."""
         leader = self._leader(tp)
         return leader.high_watermark if leader is not None else None
 

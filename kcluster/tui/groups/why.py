@@ -18,8 +18,8 @@ members when a group is new (`group.initial.rebalance.delay.ms`)."""
 
 
 def why(group: WatchedGroup, watch: GroupWatch) -> str:
-    """The first of the known causes that applies, the most certain ones first. It is "" while the
-    rates are being measured."""
+    """Return why the group is behind: the first known cause that applies, with the most certain
+    causes checked first. Return "" while the rates are being measured."""
     stopped = _held_up if group.is_shared else _stopped_members
     causes = _no_leader, _not_ready, _rebalance, _no_members, _transaction, stopped, _unowned
     for cause in causes:
@@ -43,7 +43,7 @@ def _no_leader(group: WatchedGroup, watch: GroupWatch) -> str | None:
 
 
 def _not_ready(group: WatchedGroup, watch: GroupWatch) -> str | None:
-    """The state of a streams group whose topology cannot be set up (KIP-1071)."""
+    """Explain that the topology of a streams group cannot be set up (KIP-1071), or return None."""
     if group.described is None or not group.described.why_not_ready:
         return "it is not ready" if group.state == NOT_READY else None
     return f"it is not ready: {group.described.why_not_ready}"
@@ -73,7 +73,8 @@ def _no_members(group: WatchedGroup, watch: GroupWatch) -> str | None:
 
 
 def _transaction(group: WatchedGroup, watch: GroupWatch) -> str | None:
-    """Partitions in which the group has read up to the first open transaction."""
+    """Name a partition in which the group has read up to the first open transaction, or return
+    None."""
     committed = group.course.samples[-1].committed if group.course.samples else {}
     for tp, at in committed.items():
         status = watch.partitions.get(tp)
@@ -86,7 +87,7 @@ def _transaction(group: WatchedGroup, watch: GroupWatch) -> str | None:
 
 
 def _stopped_members(group: WatchedGroup, watch: GroupWatch) -> str | None:
-    """Members that commit nothing although there is something to read."""
+    """Name the members that commit nothing although there are records to read, or return None."""
     course = group.course
     stopped, moving = [], False
     for member in group.members:
@@ -110,7 +111,8 @@ def _stopped_members(group: WatchedGroup, watch: GroupWatch) -> str | None:
 
 
 def _held_up(group: WatchedGroup, watch: GroupWatch) -> str | None:
-    """Records that keep the start offsets of a share group from moving."""
+    """Describe the records that keep the start offsets of a share group from moving, or return
+    None."""
     from kcluster.observe.shares import full_text, repeated_text  # noqa: PLC0415 - few have any
 
     states, course = group.in_flight.values(), group.course
@@ -125,7 +127,8 @@ def _held_up(group: WatchedGroup, watch: GroupWatch) -> str | None:
 
 
 def _unowned(group: WatchedGroup, watch: GroupWatch) -> str | None:
-    """Partitions with lag that no member reads, for example after a change of the subscription."""
+    """Name the partitions with lag that no member reads, for example after a change of the
+    subscription, or return None."""
     if group.listing.type not in KNOWN_TYPES:
         return None
     owners = group.owners()
@@ -162,18 +165,20 @@ def _speed(group: WatchedGroup) -> str:
 
 
 def deleted(group: WatchedGroup) -> str:
-    """How many records retention or `topic trim` has taken from the group; "" if none."""
+    """Say how many records retention or `topic trim` deleted before the group read them. Return ""
+    if there are none."""
     counts = group.course.deleted
     return f"{deleted_unread(sum(counts.values()))}: {names(sorted(counts))}" if counts else ""
 
 
 def is_idle(member: GroupMember) -> bool:
-    """A member of a streams group that has only standby tasks still works."""
+    """Return whether a member has neither partitions nor tasks. A member of a streams group that
+    has only standby tasks is not idle."""
     return not member.partitions and member.tasks in (None, Tasks())
 
 
 def idle(group: WatchedGroup) -> str:
-    """Why some members have no partitions; "" if all have some."""
+    """Say why some members have no partitions. Return "" if all have some."""
     members = group.members
     without = sum(1 for each in members if is_idle(each))
     if not without or group.rebalances_since_ms is not None or group.state == NOT_READY:
@@ -197,7 +202,7 @@ def name(member: GroupMember) -> str:
 
 
 def names(partitions: Iterable[TopicPartition]) -> str:
-    """orders-0; orders-0 and orders-1; orders-0 and 3 more."""
+    """Format partitions as "orders-0", "orders-0 and orders-1" or "orders-0 and 3 more"."""
     found = list(partitions)
     if len(found) <= 2:
         return " and ".join(map(str, found))
@@ -205,6 +210,6 @@ def names(partitions: Iterable[TopicPartition]) -> str:
 
 
 def per_s(rate: float) -> str:
-    """12 records/s, 9.1k records/s; 0.4 records/s."""
+    """Format a rate, such as "12 records/s", "9.1k records/s" or "0.4 records/s"."""
     text = f"{rate:.1f}" if 0 < rate < 9.95 else figures.count(round(rate))
     return f"{text.removesuffix('.0')} records/s"

@@ -6,6 +6,6 @@ segment_bar      draws the log of one replica as a bar of segments
 partition_rows   decides which partitions are shown, and in which order
 event_panel      draws the last events
 panels           draws the health of the cluster, the controller and the load
-history          computes the traffic and the CPU share of each second from counters
+traffic_history  computes the traffic and the CPU share of each second from counters
 load_figures     keeps the figures of checked loads
 """

@@ -1,4 +1,4 @@
-"""The brokers: as cards, as a table on small screens, or in one line on other pages."""
+"""Draws the brokers: as cards, as a table on small screens, or in one line on other pages."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ DISK_WARNS, DISK_BAD = 0.9, 0.97
 STATE = 14
 """The width of a state in the table, such as "✗ KILLED 59s"."""
 ONE_LINE_REST = 10
-"""The room that a broker needs in `one_line` beside its id, on average."""
+"""The room that a broker needs in `status_line` beside its id, on average."""
 GRAPH_MIN, GRAPH_MAX = 8, 40
 """The widths of the graph in the table of an external cluster."""
 
@@ -69,7 +69,8 @@ def one_line(view: View, width: int) -> Places[int]:
 def _seen_state(
     id: int, status: BrokerStatus | CoordinatorStatus, snapshot: ClusterSnapshot, symbols: Symbols
 ) -> tuple[str, str, str]:
-    """Return `state_of`, or "no response" for a listed broker that the TUI cannot reach."""
+    """Return the result of `state_label`, or "no response" for a listed broker that the TUI cannot
+    reach."""
     if status.state == "running" and snapshot.external and id in snapshot.external.silent:
         return symbols.warns, "no response", "warn"
     return state_of(status, snapshot.at_ms, symbols)
@@ -150,7 +151,7 @@ def _flow(name: str, samples: list[float], traffic: Traffic, width: int, symbols
 
 
 def spark(samples: list[float], traffic: Traffic, width: int, symbols: Symbols) -> Line:
-    """A bar for each of the last seconds. Its height is relative to the highest sample."""
+    """Draw a bar for each of the last seconds, with its height relative to the highest sample."""
     samples = samples[-width:]
     running = list(traffic.was_running)[-width:]
     top = max(samples, default=0.0) or 1.0
@@ -162,7 +163,7 @@ def spark(samples: list[float], traffic: Traffic, width: int, symbols: Symbols) 
 
 
 def _disk(broker: BrokerStatus, width: int, symbols: Symbols) -> Line:
-    """The used part of the file system with the broker's data. A broker fails when it is full."""
+    """Draw how full the file system with the broker's data is. A broker fails when it is full."""
     share = broker.disk_share
     full = round(width * (share or 0))
     return (
@@ -223,8 +224,8 @@ class _Column(NamedTuple):
 
 
 def _external_table(view: View, snapshot: ClusterSnapshot, width: int, height: int) -> list[Line]:
-    """The table with what Kafka's requests tell. A column is left out when nothing in it is known,
-    and on a narrow screen."""
+    """Draw the table of brokers for an external cluster, from what Kafka's requests report. A
+    column is left out when nothing in it is known, or when the terminal is too narrow."""
     brokers, symbols = snapshot.brokers, view.symbols
 
     def column(name: str, texts: Iterable[str], *, is_number: bool = True) -> _Column:
@@ -273,7 +274,7 @@ def _external_table(view: View, snapshot: ClusterSnapshot, width: int, height: i
 
 
 def _shown_in_table(view: View, room: int) -> Sequence[BrokerStatus]:
-    """The brokers for which there is room, the selected one among them."""
+    """Return the brokers that fit into `room` rows, including the selected one."""
     brokers = view.brokers
     at = next((at for at, broker in enumerate(brokers) if broker.id == view.selected), 0)
     first = max(0, min(at - room + 1, len(brokers) - room))
@@ -281,7 +282,7 @@ def _shown_in_table(view: View, room: int) -> Sequence[BrokerStatus]:
 
 
 def table_row_at(view: View, height: int, y: int, *, with_coordinator: bool) -> int | None:
-    """The process in this line of the table; None when there is none."""
+    """Return the id of the process in line `y` of the table, or None if there is none."""
     ids = [each.id for each in _shown_in_table(view, height - 3 - with_coordinator)]
     ids = [COORDINATOR, *ids] if with_coordinator else ids
     return ids[y - 2] if 0 <= y - 2 < len(ids) else None

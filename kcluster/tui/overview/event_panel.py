@@ -13,7 +13,7 @@ from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
 
 FOLD_MS = 1_000
 """Events of the same kind within this time share one line, which says how many there are. When a
-broker ends, for example, every ISR changes at once."""
+broker exits, for example, every ISR changes at once."""
 
 TAIL = 600
 """The number of events that are considered for the panel."""
@@ -39,14 +39,15 @@ STYLES = {
 
 
 def command(seq: int, text: str, broker: int = NO_BROKER, at_ms: int | None = None) -> ClusterEvent:
-    """An event for an action of this TUI. `text` is the equivalent command."""
+    """Create the event for an action of this TUI. `text` is the equivalent command line."""
     now_ns = time.time_ns()
     at_ms = now_ns // 1_000_000 if at_ms is None else at_ms
     return ClusterEvent(seq, at_ms, now_ns, -1, 0, COMMAND, "Command", text, broker=broker)
 
 
 def folded(events: Sequence[ClusterEvent], wanted: int) -> list[tuple[ClusterEvent, int]]:
-    """The last `wanted` lines, oldest first: (event, number of further events on its line)."""
+    """Merge similar events that are close in time, and return the last `wanted` lines, oldest
+    first. Each is (event, number of further events on its line)."""
     lines: list[tuple[ClusterEvent, int]] = []
     places: dict[str, int] = {}
     tail = sorted(events[-TAIL:], key=lambda event: event.at_ms)

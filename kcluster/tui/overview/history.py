@@ -9,7 +9,7 @@ from kcluster.observe.snapshot import BrokerStatus, CoordinatorStatus
 
 SAMPLES_MAX = 60
 STEP_MS = 1_000
-"""The distance of two samples. Updates that arrive in between are not used for rates."""
+"""The time between two samples. Updates that arrive in between are not used for rates."""
 
 CPU_STEPS = 3
 """The CPU share is an average over this many samples: the supervisor reads CPU times at moments of
@@ -36,7 +36,7 @@ class Traffic:
 
     @property
     def rate_in(self) -> float | None:
-        """None before the first sample, like `rate_out`."""
+        """The latest rate of incoming bytes per second, or None before the first sample."""
         return self.bytes_in[-1] if self.bytes_in else None
 
     @property
@@ -48,7 +48,8 @@ class Traffic:
         return self.records_in[-1] if self.records_in and self.was_running[-1] else None
 
     def add_records(self, per_s: float | None, at_ms: int, *, is_running: bool) -> None:
-        """Take a rate that is known already, in place of `update`."""
+        """Add a sample with a known rate of records. An external cluster uses this instead of
+        `update`."""
         if per_s is not None and at_ms - self._at_ms >= STEP_MS:
             self._at_ms = at_ms
             self.records_in.append(per_s)

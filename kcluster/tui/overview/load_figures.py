@@ -1,4 +1,5 @@
-"""Keeps the figures of checked loads: the one of this TUI, and those of other terminals."""
+"""Keeps the statistics of load runs (`kcluster load`): the one that this TUI started, and those of
+other terminals."""
 
 from __future__ import annotations
 
@@ -11,7 +12,8 @@ from kcluster.tools.chaos.load.published import Figures, PublishedLoad, Publishe
 @dataclass(slots=True)
 class LoadState:
     phase: str = "off"
-    """off, starting, running, ending (it reads all records back), over or failed."""
+    """The phase of the load: off, starting, running, ending (it reads all records back), over or
+    failed."""
     figures: Figures | None = None
     rate: float | None = None
     """Records per second. None until the load has reported twice."""

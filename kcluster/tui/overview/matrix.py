@@ -83,7 +83,8 @@ def matrix(
 def _window(
     partitions: PartitionRows, rows: Sequence[PartitionStatus], height: int
 ) -> tuple[int, int, int]:
-    """(index of the first row that is shown, number of rows that fit, index of the cursor)."""
+    """Return the index of the first visible row, the number of rows that fit, and the index of the
+    cursor."""
     room = height - 3 - (height >= WITH_LEGEND)
     at = partitions.cursor_index()
     return max(0, min(at - room // 2, len(rows) - room)), room, at
@@ -103,15 +104,15 @@ def row_at(partitions: PartitionRows, height: int, y: int) -> PartitionStatus | 
 
 
 def _longest(rows: Sequence[PartitionStatus]) -> int:
-    """The width of the longest name."""
+    """Return the width of the longest partition name."""
     return max((len(row.topic) + len(str(row.partition)) + 1 for row in rows), default=0)
 
 
 def _columns(
     view: View, rows: list[PartitionStatus], inner: int
 ) -> tuple[list[int], int, int, int]:
-    """The ids of the brokers that fit, the index of the first one, the width of the names, and the
-    width of a cell."""
+    """Return the ids of the brokers that fit, the index of the first one, the width of the names,
+    and the width of a cell."""
     ids = [broker.id for broker in view.brokers]
     longest = _longest(rows)
     room = inner - 2 - HIGH_WATERMARK
@@ -159,7 +160,7 @@ def _external_rows(
     view: View, rows: Sequence[PartitionStatus], cursor: PartitionStatus | None, longest: int,
     inner: int,
 ) -> list[Line]:  # fmt: skip
-    """The head and the rows for an external cluster, which may have many more brokers than a
+    """Draw the header and the rows for an external cluster, which may have many more brokers than a
     partition has replicas. So a row lists its replicas in their order, each with its broker.
     Sizes and lags have columns if any is known and there is room. `longest` is the width that
     the names need."""
@@ -198,7 +199,7 @@ def _external_rows(
 def _name_and_end(
     symbols: Symbols, partition: PartitionStatus, name: int, *, is_cursor: bool
 ) -> Row:
-    """The first two columns of a row."""
+    """Start a row with the name of the partition and its high watermark."""
     row = Row().add(f"{symbols.cursor} " if is_cursor else "  ", "focus")
     text = cut_partition(partition.topic, partition.partition, name, symbols.more)
     style = "bad" if partition.is_offline else "warn" if partition.is_under_replicated else ""
@@ -244,7 +245,7 @@ def _lag_style(replica: ReplicaStatus) -> str:
 
 
 def _legend(symbols: Symbols, width: int, *, has_segments: bool) -> Line:
-    """Explains the symbols, as far as there is room."""
+    """Draw the legend, with as many symbols as fit."""
     row = Row().add(" ")
     entries = [
         ("L", "leader", "leader"), ("F", "", "in sync"), ("f", "warn", "out of ISR"),

@@ -1,4 +1,4 @@
-"""The lines about the cluster as a whole: its health, the coordinator, and the load."""
+"""Draws the lines about the cluster as a whole: its health, the coordinator, and the load."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def _bytes_and_uptime(view: View, snapshot: ClusterSnapshot, *, is_wide: bool) -
 
 
 def _records_and_interval(view: View, external: ExternalStatus, width: int) -> Row:
-    """How often an external cluster is asked, after its rate if there is room for both."""
+    """Draw how often an external cluster is polled, preceded by its record rate if both fit."""
     every = f"every {round(external.every_ms / 1000, 1):g}s "
     total = _total(each.records_per_s for each in view.traffic.values())
     rate = "" if total is None else f"in {figures.records_rate(total)} rec/s  "
@@ -108,9 +108,9 @@ def _faults(faults: Sequence[ActiveFault], width: int) -> str:
 
 
 def coordinator(view: View, width: int) -> Line:
-    """One line about the coordinator, followed by active faults, the problems of the cluster, and
-    transactions that hold consumers back. The coordinator's figures give way to them. For an
-    external cluster, the line begins with its controller and its id."""
+    """Draw one line about the coordinator, followed by active faults, the problems of the cluster,
+    and transactions that hold consumers back. The coordinator's figures are left out if these need
+    the space. For an external cluster, the line begins with its controller and its id."""
     snapshot = view.snapshot
     if snapshot is None:
         return Row().line(width)
@@ -152,14 +152,16 @@ def _coordinator(view: View, snapshot: ClusterSnapshot) -> tuple[Row, list[str]]
 
 
 def unknown_texts(view: View) -> list[str]:
-    """The parts that an external cluster has not told, with one text for each reason."""
+    """Return which information an external cluster did not provide, with one string for each
+    reason."""
     external = view.snapshot.external if view.snapshot is not None else None
     parts = external.unknown_by_reason() if external is not None else {}
     return [clean(f"{names}: {reason}") for reason, names in parts.items()]
 
 
 def unknown(view: View, width: int, height: int) -> list[Line]:
-    """`unknown_texts` in `height` lines. The help page has those that do not fit."""
+    """Draw which information an external cluster did not provide, in `height` lines. The help page
+    has what does not fit."""
     texts, lines = unknown_texts(view), []
     for place in range(height):
         row = Row().add(" " * 11 if place else " not known ", "warn")
@@ -169,8 +171,8 @@ def unknown(view: View, width: int, height: int) -> list[Line]:
 
 
 def _waits(snapshot: ClusterSnapshot) -> list[str]:
-    """For which transactions consumers with read_committed wait. The page of a partition says
-    more."""
+    """Describe each open transaction that blocks consumers with read_committed. The page of a
+    partition has the details."""
     return [
         f"readers wait {figures.age(snapshot.at_ms - held.since_ms)} for transaction"
         f" {held.transactional_id or f'of producer {held.producer_id}'}"
@@ -179,8 +181,8 @@ def _waits(snapshot: ClusterSnapshot) -> list[str]:
 
 
 def _joined(problems: Sequence[str], width: int) -> str:
-    """As many problems as fit, the last perhaps in part, and the number of others. The text is
-    wider than `width` if not even a part of the first one fits."""
+    """Join as many problems as fit, the last perhaps shortened, and add the number of the others.
+    The text is wider than `width` if not even a part of the first one fits."""
     text = ""
     for count, problem in enumerate(map(clean, problems), 1):
         before = f"{text}; " if text else ""
@@ -197,7 +199,7 @@ def _joined(problems: Sequence[str], width: int) -> str:
 def state_of(
     status: BrokerStatus | CoordinatorStatus, now_ms: int, symbols: Symbols
 ) -> tuple[str, str, str]:
-    """(symbol, text, style) for the state of a process."""
+    """Return the symbol, the text and the style that show the state of a process."""
     since = figures.age(now_ms - status.since_ms)
     match status.state:
         case "running" if getattr(status, "is_fenced", False):
@@ -227,7 +229,7 @@ def percent(traffic: Traffic | None) -> str:
 
 
 def load(view: View, state: LoadState, width: int) -> Line:
-    """The figures of a load, as far as there is room, the most important first."""
+    """Draw as many statistics of a load as fit, the most important first."""
     row = Row()
     for place, (text, style) in enumerate(_load(view, state)):
         if not place or row.width + len(text.rstrip()) <= width:
@@ -282,7 +284,7 @@ def _load(view: View, state: LoadState) -> list[Span]:
 
 
 def _ending(view: View) -> str:
-    """What the load does before its report."""
+    """Say what a load that has stopped writing is doing before it reports."""
     if any(partition.is_under_replicated for partition in view.partitions):
         return "waiting for full ISRs"
     return "reading every replica"

@@ -60,7 +60,7 @@ class PartitionRows:
         return rows[self.cursor_index()] if rows else None
 
     def cursor_index(self) -> int:
-        """The position of the cursor in `all`; 0 when its partition is not there."""
+        """Return the index of the cursor in `sorted_rows`, or 0 if its partition is not there."""
         places = (at for at, p in enumerate(self.all()) if (p.topic, p.partition) == self.cursor)
         return 0 if self.cursor is None else next(places, 0)
 

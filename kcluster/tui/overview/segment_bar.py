@@ -23,7 +23,7 @@ class Axis(NamedTuple):
     columns: int
 
     def column(self, offset: int) -> int:
-        """The number of columns before this offset."""
+        """Return the column of the bar at which this offset is drawn."""
         if offset >= self.end:
             return self.columns
         return max(0, round((offset - self.start) * self.columns / (self.end - self.start)))
@@ -35,7 +35,8 @@ def log_bytes(partition: PartitionStatus) -> int:
 
 
 def axis_of(partition: PartitionStatus, largest_bytes: int, width: int) -> Axis:
-    """A partition of `largest_bytes` fills a bar of this width, and a smaller one a part of it."""
+    """Return the axis for the segment bars of a partition. A partition of `largest_bytes` fills the
+    whole width, and a smaller one a part of it."""
     known = [replica for replica in partition.replicas if replica.segments]
     start = min((replica.segments[0][0] for replica in known), default=0)
     end = max((replica.log_end or 0 for replica in known), default=0)

@@ -23,7 +23,8 @@ DISPENSABLE = ("library", "topics")
 
 
 class Clients(ListPage[ClientRow]):
-    """All connections with the same user, client id, library and address are one row."""
+    """The page that lists connected clients. All connections with the same user, client id, library
+    and address share one row."""
 
     name = "Clients"
     keys = (FILTER,)
@@ -80,8 +81,9 @@ class Clients(ListPage[ClientRow]):
 
 
 def _widths(clients: Sequence[ClientRow], room: int) -> list[int]:
-    """The width of each field with the two blanks after it. Where they do not fit, the DISPENSABLE
-    ones are left out, and then the widest are shortened. The first of `clients` is the head."""
+    """Return the width of each field with the two blanks after it. Where they do not fit, the
+    DISPENSABLE ones are left out, and then the widest are shortened. The first of `clients` is the
+    head."""
     columns = list(zip(*clients, strict=True))
     widths = [min(room, 2 + max(width_of(clean(text)) for text in each)) for each in columns]
     if len(clients) > 1 and not any(each.settings or each.topics for each in clients[1:]):

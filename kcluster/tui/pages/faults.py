@@ -1,4 +1,5 @@
-"""The active faults, and below them what each outage did. Enter shows the events behind one."""
+"""The page that lists the active faults, and below them the effects of each outage. Enter shows the
+events of an outage."""
 
 from __future__ import annotations
 
@@ -121,7 +122,7 @@ def _facts_box(view: View, title: str, texts: Sequence[str], width: int, height:
 
 
 def outage_line(view: View, outage: Outage, width: int, *, has_time: bool = True) -> Line:
-    """When it began, whether it is over, and as many facts as fit."""
+    """Draw an outage in one line: when it began, whether it is over, and as many details as fit."""
     symbols, row = view.symbols, Row()
     if has_time:
         row.add(f"{figures.clock(outage.begun.at_ms, with_ms=False)} ", "dim")

@@ -1,4 +1,4 @@
-"""One group: its members and their partitions, the lag of each, and its rebalances.
+"""The page of one group: its members and their partitions, the lag of each, and its rebalances.
 
 A share group also has its records in flight, and those that have come back.
 """
@@ -161,7 +161,7 @@ class OneGroup(GroupPage[GroupRow]):
 
     @property
     def group(self) -> WatchedGroup | None:
-        """None when the group was deleted."""
+        """The group of this page, or None if it was deleted."""
         return self.watch.groups.get(self._name)
 
     @property
@@ -231,7 +231,8 @@ class OneGroup(GroupPage[GroupRow]):
         return top + super().draw(width, height - self._summary)
 
     def foot(self, width: int, height: int) -> list[Line]:
-        """The last rebalances get the room that the list does not need, or a third of all."""
+        """Draw the latest rebalances. They get the space that the list does not need, or a third of
+        the page."""
         lines = self._rebalances.lines(width - 3)
         spare = height - max(LIST_MIN, len(self.found()) + 3)
         tall = min(len(lines) + 2, max(spare, height // 3, REBALANCES_MIN))

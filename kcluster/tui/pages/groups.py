@@ -1,4 +1,5 @@
-"""The consumer groups, with the course of their lag. The group that needs help comes first."""
+"""The page that lists the consumer groups with the history of their lag. The group that is worst
+off comes first."""
 
 from __future__ import annotations
 
@@ -120,7 +121,8 @@ class Groups(GroupPage[WatchedGroup]):
         return text.line()
 
     def foot(self, width: int, height: int) -> list[Line]:
-        """About the group under the cursor: why it is behind, and its partitions if they fit."""
+        """Draw the details of the group under the cursor: why it is behind, and its partitions if
+        they fit."""
         group = self.chosen()
         if group is None:
             return []

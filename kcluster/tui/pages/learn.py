@@ -44,7 +44,7 @@ GROUPS_S: Final = 1.0
 """How often groups are described while a lesson is about them."""
 
 SHOWN_S: Final = 15.0
-"""How long other pages show what was noticed."""
+"""How long other pages show that a step of the lesson was completed."""
 
 READ_S: Final = 1.0
 """After a step was noticed, x does nothing for this time, so that nobody starts the next step by
@@ -120,7 +120,7 @@ class Learn(ListPage[CheckedLesson]):
         return "lessons"
 
     def foot(self, width: int, height: int) -> list[Line]:
-        """What the lesson under the cursor asks, or teaches if it is done."""
+        """Draw the question of the lesson under the cursor, or what it teaches if it is done."""
         row = self.chosen()
         room = max(height - len(self.course.lessons) - 2, 1)  # If need be, the list scrolls.
         if row is None:
@@ -317,7 +317,8 @@ class Learn(ListPage[CheckedLesson]):
     # --- what happens ---------------------------------------------------------------------
 
     def follow(self, update: Update) -> None:
-        """See what has happened since the last update, whatever page is shown."""
+        """Advance the open lesson by what has happened since the last update, whichever page is
+        shown."""
         found = []
         for news in self._commands.news() if self._commands is not None else ():
             if isinstance(news, Printed):
@@ -346,8 +347,8 @@ class Learn(ListPage[CheckedLesson]):
         self.view.show_note(f"the lesson is not ready: {problem}", "bad")
 
     def _take_keys(self) -> None:
-        """Tell the course of the keys that were pressed since the last call. This comes before each
-        change of the place in a lesson, so that no key counts for a step that is asked later."""
+        """Pass the keys that were pressed since the last call to the course. This is called before
+        each move to another step, so that no key counts for a step that is asked later."""
         new = list(takewhile(lambda done: done is not self._done, reversed(self.view.done)))
         now_ns = time.monotonic_ns()
         self._show([
@@ -372,7 +373,7 @@ class Learn(ListPage[CheckedLesson]):
                     self._store()
 
     def close(self) -> None:
-        """The TUI is closed, and nobody waits for the commands of the lesson."""
+        """Stop the commands of the lesson with only a short wait, because the TUI exits."""
         if self._commands is not None:
             self._commands.close(wait_s=1)
 
@@ -383,7 +384,8 @@ class Learn(ListPage[CheckedLesson]):
     # --- lines ----------------------------------------------------------------------------
 
     def banner(self, width: int, *, is_x_taken: bool) -> list[Line]:
-        """The task of the open lesson in one line, and in another one what was noticed."""
+        """Draw the banner for other pages: the task of the open lesson, and above it the result of
+        a step that was just completed."""
         if self.course.open is None:
             return []
         task = self.course.task() or "go back to the lesson"
@@ -429,7 +431,7 @@ class Learn(ListPage[CheckedLesson]):
         return box(title, lines, width, height, symbols, hint=hint, is_active=True) + below
 
     def _below(self, width: int, room: int) -> list[Line]:
-        """The part of the cluster that the lesson is about, and events, as far as there is room."""
+        """Draw the part of the cluster that the lesson is about, and events, as far as they fit."""
         rows = cluster_lines(self.course, width - 2)
         if not rows or len(rows) + 2 > room:
             return []
@@ -441,7 +443,7 @@ class Learn(ListPage[CheckedLesson]):
 
     def _with_output(self, lines: list[Line], place: int, width: int, height: int) -> list[Line]:
         """Add the last lines that commands have printed, up to `height` lines in all. Those of the
-        step at `place` stand below its command, and those of earlier steps above the text."""
+        step at `place` are shown below its command, and those of earlier steps above the text."""
         room = height - len(lines)
         earlier = [(step, each.line) for step, each in self._printed if step < place]
         own = [each.line for step, each in self._printed if step == place]

@@ -1,4 +1,4 @@
-"""The end of the log file of a process."""
+"""The page that shows the end of a process's log file."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def in_words(line: str) -> str:
 
 
 def _rows(text: str, width: int) -> list[Line]:
-    """One line of a log file, in as many rows as it needs. The wall clock time in ms at its
+    """Wrap one line of a log file into rows. The wall clock time in ms at its
     beginning is shown as a time of day."""
     at_ms, blank, rest = text.partition(" ")
     if not blank or len(at_ms) != 13 or not at_ms.isdecimal():

@@ -1,4 +1,5 @@
-"""The records of a whole topic that contain some words, the newest first."""
+"""The page with the results of a search: the records of a topic that contain the given words, the
+newest first."""
 
 from __future__ import annotations
 
@@ -23,7 +24,8 @@ RESUME = Key("right", "go_on", "→", "go on", "continue a search that was stopp
 
 
 def search_prompt(text: str, search: Callable[[str], object]) -> Prompt:
-    """Asks for the words. `search` is not called without any."""
+    """Return the prompt that asks for the search words. `search` is not called if the user enters
+    none."""
     hint = "words in keys, headers and values; enter searches"
     return Prompt("search", hint, text=text, done=lambda text: text.split() and search(text))
 
@@ -36,7 +38,7 @@ class Matches(RecordList):
     def __init__(
         self, host: Host, topic: str, partition: int | None, text: str, show: Callable[[Seen], None]
     ) -> None:
-        """`show` opens a match in its surroundings."""
+        """Start a search for `text`. `show` opens a match among its neighbouring records."""
         super().__init__(host, topic, partition)
         self._show = show
         self._search_for(text)
@@ -100,11 +102,12 @@ class Matches(RecordList):
         return counted(count, "match")
 
     def _missing(self) -> list[int]:
-        """The partitions whose leaders have not said since the search began what they have."""
+        """Return the partitions whose leaders have not reported their offsets since the search
+        began."""
         return [index for index in self._indexes if index not in self._matches.partitions]
 
     def foot(self, width: int, height: int) -> list[Line]:
-        """How far the search has looked, and what it does."""
+        """Draw the progress and the status of the search."""
         done, total = self._matches.offsets()
         searched = f"all {counted(total, 'offset')}"
         if (back_ms := self._matches.back_to_ms()) is not None or done < total or self._missing():
@@ -143,7 +146,8 @@ class Matches(RecordList):
         return "esc goes back" if self._matches.passed else "new records are searched, too", "dim"
 
     def _value(self, row: Seen, room: int) -> str:
-        """The beginning of the value, or the part with the match if that lies beyond it."""
+        """Return the beginning of the value, or the part with the match if the beginning does not
+        include it."""
         before, rest = (re.sub(r"\s", " ", each.decode(errors="replace")) for each in row.excerpt)
         before, rest = clean(before), clean(rest)
         is_visible = width_of(before + max(self._words, key=len)) < room
@@ -173,7 +177,8 @@ class Matches(RecordList):
         return [key for key in self.keys if key is not RESUME or self._is_stopped]
 
     def move(self, by: int) -> None:
-        """Home goes to the newest match, also if that has to be found again."""
+        """Move the cursor. Home goes to the newest match, even if the search has to restart for
+        that."""
         if by <= -ROWS_MAX and self._matches.passed:
             self._begin()
             self.update()
@@ -184,7 +189,7 @@ class Matches(RecordList):
         self._plan()
 
     def click(self, x: int, y: int) -> None:
-        """One click is enough to show a match."""
+        """Open the clicked match at once."""
         at = self._first + y - self._top
         if self._top <= y < self._top + self.room and at < len(self.rows()):
             self.cursor = self.key_of(self.rows()[at])
@@ -195,7 +200,7 @@ class Matches(RecordList):
             self._show(seen)
 
     def undo(self) -> bool:
-        """Escape stops a search that runs, before it leaves the page."""
+        """Stop the search if it is running, so that only the next Escape leaves the page."""
         if self._is_stopped or not self._matches.unfinished():
             return False
         self._is_stopped, self._next = True, None

@@ -40,15 +40,15 @@ class Heights(NamedTuple):
     brokers: int
     partitions: int
     outage: int
-    """The newest outage."""
+    """The height of the line about the newest outage."""
     events: int
     load: int
     unknown: int = 0
-    """What an external cluster has not told."""
+    """The height of the lines that say what an external cluster did not provide."""
 
 
 def divide(view: View, width: int, height: int) -> Heights:
-    """`height` is that of the page."""
+    """Divide the height of the page among the panels of the Overview."""
     screen = height + FRAME
     count, partitions = len(view.brokers), len(view.partitions)
     has_processes = view.snapshot is not None and view.snapshot.external is None
@@ -213,7 +213,8 @@ class Overview(Page):
             self.panel = "events"
 
     def _process_at(self, x: int, y: int) -> int | None:
-        """`y` is counted from the first line of the brokers."""
+        """Return the id of the process at a clicked position. `y` is counted from the first line of
+        the brokers."""
         room = self._room
         if y < 0:
             return COORDINATOR

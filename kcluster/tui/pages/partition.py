@@ -1,4 +1,5 @@
-"""One partition: who leads it and why, a picture of its logs, its changes, and its files."""
+"""The page of one partition: its leader and why it leads, a diagram of its logs, its changes, and
+its files."""
 
 from __future__ import annotations
 
@@ -37,7 +38,8 @@ class Partition(ScrollPage):
     every_s = 1.0
 
     def __init__(self, host: Host, topic: str, partition: int, records: Page | None = None) -> None:
-        """`records`: the page with the partition's records, if it was opened from there."""
+        """`records` is the page with the partition's records, if this page was opened from
+        there."""
         super().__init__(host)
         self._records = records
         self._tp = TopicPartition(topic, partition)
@@ -59,7 +61,8 @@ class Partition(ScrollPage):
         return self.view.partition(*self._tp)
 
     def watched(self) -> list[tuple[str, int]]:
-        """All of the topic, because the page of the records can go on to the others."""
+        """Return all partitions of the topic, because the user can move on to the others from the
+        page of records."""
         of_topic = (p for p in self.view.partitions if p.topic == self._tp.topic)
         return [self._tp, *((p.topic, p.partition) for p in of_topic)]
 
@@ -108,7 +111,8 @@ class Partition(ScrollPage):
         return lines
 
     def _change_rows(self, width: int) -> list[Line]:
-        """The changes, which take longer to draw than all other lines."""
+        """Return the lines about the partition's changes. They are cached, because they take longer
+        to draw than all other lines."""
         if self.view.is_external:
             return self._event_rows(width)
         history = self._found.history
@@ -139,7 +143,8 @@ class Partition(ScrollPage):
         )  # fmt: skip
 
     def _steady(self, records: int, now_ms: int) -> int:
-        """The largest number of records in the last seconds, so that the scale changes rarely."""
+        """Return the largest value of `records` in the last seconds, so that the scale of the
+        diagram changes rarely."""
         scales = self._scales
         while scales and scales[-1][1] <= records:
             scales.pop()
@@ -149,7 +154,7 @@ class Partition(ScrollPage):
         return scales[0][1]
 
     def _held_back(self, partition: PartitionStatus, width: int) -> list[Line]:
-        """The transaction for whose end consumers wait."""
+        """Draw the lines about the open transaction that blocks consumers, if there is one."""
         held, name = partition.held_back, str(self._tp)
         if held is None or self.view.snapshot is None:
             return []

@@ -1,4 +1,4 @@
-"""One record whole: its key, headers and value, and what the broker noted about it."""
+"""The page that shows one complete record: its key, headers and value, and its metadata."""
 
 from __future__ import annotations
 
@@ -52,7 +52,8 @@ class Record(ScrollPage):
     def __init__(
         self, host: Host, topic: str, seen: Seen, form: str, step: Callable[[int], Seen | None]
     ) -> None:
-        """`step` returns the record that stands this number of rows below in the list."""
+        """Show the record `seen`. `step(n)` returns the record that is n rows below it in the
+        list."""
         super().__init__(host)
         self._topic = topic
         self._step = step
@@ -155,7 +156,8 @@ def decoding(host: Host) -> Decoding | None:
 def fetch_whole(
     host: Host, topic: str, seen: Seen, decode: Decode | None, then: Callable[[Seen], object]
 ) -> None:
-    """Read a record again of which only a part was kept."""
+    """Fetch a record again whose contents were truncated, and pass the complete record to
+    `then`."""
     partition = host.view.partition(topic, seen.partition)
     if partition is None:
         host.view.show_note("the topic was deleted", "warn")

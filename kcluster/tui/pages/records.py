@@ -46,8 +46,9 @@ class Records(RecordList):
     def __init__(
         self, host: Host, topic: str, partition: int | None = None, offset: int | None = None
     ) -> None:
-        """`partition`: None for all partitions. `offset`: the record of that partition to show in
-        the middle of the page; None for the newest records."""
+        """Show the records of one partition, or of all if `partition` is None. `offset` is the
+        record of that partition to show in the middle of the page, or None for the newest
+        records."""
         super().__init__(host, topic, partition)
         self._window = RecordWindow()
         self._offset = offset
@@ -66,7 +67,7 @@ class Records(RecordList):
         self._begin_at(dict.fromkeys(self._logs, offset))
 
     def _next_read(self) -> Read | None:
-        """What is missing around the cursor."""
+        """Return the read that fetches the missing records around the cursor, if any."""
         window, logs = self._window, self._logs
         if not self._is_at_end:
             window.is_live = False
@@ -116,7 +117,7 @@ class Records(RecordList):
     # --- keys -----------------------------------------------------------------------------
 
     def move(self, by: int) -> None:
-        """Home and End go to the oldest and the newest record of the topic."""
+        """Move the cursor. Home and End go to the oldest and the newest record of the topic."""
         self._is_centring = False
         if self._logs and abs(by) >= FAR:
             self._go(From(Place.END if by > 0 else Place.START))

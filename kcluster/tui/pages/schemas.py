@@ -1,4 +1,4 @@
-"""The latest schema of each subject of a topic."""
+"""The page that shows the latest schema of each subject of a topic."""
 
 from __future__ import annotations
 

@@ -36,7 +36,8 @@ class Column(NamedTuple):
     name: str
     width: int
     figure: str = ""
-    """The field of `TopicFigures` that it shows, if an external cluster may not tell it."""
+    """The field of `TopicFigures` that the column shows. It is set only if an external cluster may
+    not report that value."""
 
 
 COLUMNS = (
@@ -100,7 +101,8 @@ class Topics(ListPage[TopicFigures]):
     # --- data -----------------------------------------------------------------------------
 
     def update(self) -> None:
-        """Add up the figures, at most once a second unless there are other partitions."""
+        """Recompute the statistics of the topics, at most once a second unless the number of
+        partitions or settings has changed."""
         snapshot = self.view.snapshot
         if snapshot is None:
             return
@@ -132,8 +134,8 @@ class Topics(ListPage[TopicFigures]):
         self._is_fetching_subjects = False
 
     def fetch(self) -> Mapping[str, str]:
-        """The settings that topics take from the brokers. For each setting of retention, a topic
-        is described that has no value of its own."""
+        """Fetch the broker defaults of topic settings. For each retention setting, this describes
+        one topic that does not override it."""
         if self.view.registry is not None and not self._is_fetching_subjects:
             self._is_fetching_subjects = True
             self.host.work(self._fetch_subjects, lambda _: None)
@@ -150,7 +152,8 @@ class Topics(ListPage[TopicFigures]):
 
     @property
     def _are_settings_refused(self) -> bool:
-        """Whether a topic without settings in the snapshot may have some all the same."""
+        """Whether an external cluster did not report the settings, so that a topic may have some
+        that the snapshot lacks."""
         external = self.view.snapshot.external if self.view.snapshot is not None else None
         return external is not None and "settings" in external.unknown
 
@@ -158,7 +161,8 @@ class Topics(ListPage[TopicFigures]):
         self._defaults = {**self._defaults, **found}
 
     def failed(self, problem: str) -> None:
-        """The settings stay as they were; the rest of the page does not depend on them."""
+        """Ignore the error and keep the previous defaults. The rest of the page does not depend on
+        them."""
 
     def end_fetch(self) -> None:
         self._connections.close()
@@ -180,7 +184,7 @@ class Topics(ListPage[TopicFigures]):
         return bool(self._defaults or (snapshot is not None and snapshot.topic_settings))
 
     def _name_width(self, width: int) -> int:
-        """A long name takes the room of the last column."""
+        """Return the width of the name column. A long name takes space from the last column."""
         rest = width - sum(column.width for column in self._columns)
         rest -= RETENTION_WIDTH if self._has_settings else 0
         usual = min(NAME_USUAL, rest if rest < NAME_USUAL else rest - SETTINGS_MIN)
@@ -290,7 +294,7 @@ def _settings(settings: Mapping[str, str]) -> str:
 
 
 def retention(settings: Mapping[str, str]) -> str:
-    """How long a topic keeps its records: 7d, 7d 1.0G, compact."""
+    """Format how long a topic keeps its records, such as "7d", "7d 1.0G" or "compact"."""
     if any(name not in settings for name in RETENTION):
         return figures.NONE
     policy = settings["cleanup.policy"]
@@ -303,7 +307,7 @@ def retention(settings: Mapping[str, str]) -> str:
 
 
 def partition_rows(topic: TopicFigures, width: int, room: int) -> list[Line]:
-    """Each partition with its leader, ISR, offsets and size, in as many columns as fit."""
+    """Draw each partition with its leader, ISR, offsets and size, in as many columns as fit."""
     texts, shown = [], topic.partitions[: room * COLUMNS_MAX]
     digits = len(str(shown[-1].partition))
     for each in shown:

@@ -1,4 +1,4 @@
-"""The result of the load of this TUI, which is shown before the TUI closes."""
+"""The page with the result of the load that this TUI started. It is shown before the TUI exits."""
 
 from __future__ import annotations
 

@@ -32,7 +32,8 @@ class PartitionData:
 
 
 class PartitionFiles:
-    """Reads the files again and again, but the journal only when there is something new."""
+    """Reads the files of one partition on each refresh. It reads the journal again only after a new
+    event."""
 
     def __init__(self, tp: TopicPartition) -> None:
         self._tp = tp
@@ -43,8 +44,9 @@ class PartitionFiles:
     def find(
         self, snapshot: ClusterSnapshot, partition: PartitionStatus, events: Iterable[ClusterEvent]
     ) -> PartitionData:
-        """`events` are the last ones that the TUI has. The journal is read when one of them is
-        about the partition and has not been read yet."""
+        """Read the history and the segment files of the partition. `events` are the TUI's most
+        recent ones. The journal is read when one of them is about the partition and has not been
+        read yet."""
         history, logs = self._journal.get(Path(snapshot.directory) / "logs", events)
         places = {broker.id: Path(broker.data_dir) for broker in snapshot.brokers}
         stopped, files = {}, {}

@@ -33,10 +33,11 @@ class Compacted:
 
 @dataclass(frozen=True, slots=True)
 class LogHistory:
-    """Each field has entries by broker."""
+    """The truncations, compactions and divergences of a partition's replicas. Each field is keyed
+    by broker id."""
 
     cuts: Mapping[int, Cut] = field(default_factory=dict)
-    """The last one of each replica."""
+    """The last truncation of each replica."""
     compacted: Mapping[int, Compacted] = field(default_factory=dict)
     different: Mapping[int, int] = field(default_factory=dict)
     """The offset where a newer leader began to write. If a replica has records from there on, they
@@ -47,7 +48,8 @@ NOTHING = LogHistory()
 
 
 def log_history(events: Iterable[ClusterEvent], topic: str, partition: int) -> LogHistory:
-    """`events` are in the order of the journal."""
+    """Collect the truncations, compactions and divergences of a partition's replicas from `events`,
+    which are in journal order."""
     cuts: dict[int, Cut] = {}
     compacted: dict[int, Compacted] = {}
     epochs: dict[int, int] = {}

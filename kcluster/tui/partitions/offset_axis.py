@@ -1,4 +1,4 @@
-"""Axes of offsets: which records each column of a bar stands for."""
+"""Maps offsets to the columns of the bars that show a partition's log."""
 
 from __future__ import annotations
 
@@ -44,8 +44,9 @@ class Axis:
         return max(0, min(self.width, int(column)))
 
     def ticks(self, end: int, *, with_first: bool) -> Iterator[tuple[int, str]]:
-        """Columns and the round offsets that begin there, up to `end`. The texts do not touch. With
-        `with_first`, the first column has one, too, if there is room."""
+        """Yield the labels of the axis up to `end`, as (column, round offset that begins there).
+        The labels do not touch. With `with_first`, the first column has one, too, if there is
+        room."""
         widest = max(len(f"{end:,}") + 3, self.width // TICKS)
         step = next(each for each in round_numbers() if each / self.per_cell >= widest)
         first = -(-self.first // step) * step
@@ -58,15 +59,16 @@ class Axis:
 
 
 def whole_axis(start: int, end: int, width: int, deleted_share: int) -> Axis:
-    """From `start` to `end`, and before that as many deleted records as take up to one part in
-    `deleted_share` of the width."""
+    """Return an axis for the whole log, from `start` to `end`. Deleted offsets before `start` take
+    up to 1 / `deleted_share` of the width."""
     deleted = min(start, (end - start) // (deleted_share - 1)) if end > start else start
     first = start - deleted
     return Axis(first, width, max(1.0, (end - first) / width))
 
 
 def newest_axis(end: int, width: int, records: int) -> Axis:
-    """The end of the log, in the largest scale that shows this many records and a few more."""
+    """Return an axis for the end of the log, at the largest scale that shows this many records and
+    a few more."""
     records += records // 8 + 1
     for cells in RECORD_CELLS:
         if width // cells >= records:
@@ -76,7 +78,7 @@ def newest_axis(end: int, width: int, records: int) -> Axis:
 
 
 def round_numbers() -> Iterator[int]:
-    """1, 2, 5, 10, 20, 50, ..."""
+    """Yield 1, 2, 5, 10, 20, 50 and so on, without end."""
     power = 1
     while True:
         yield from (power, 2 * power, 5 * power)

@@ -94,9 +94,10 @@ class Fills:
 
     cells: Mapping[Kind, str]
     heights: str
-    """For compacted records, by the share that is left."""
+    """The characters for compacted records, by the share that is left."""
     line: str
-    """Leads to a mark, and `line_end` ends below the last record before it."""
+    """The character of the line that leads to a mark. `line_end` ends it below the last record
+    before the mark."""
     line_end: str
     tick: str
     before: str
@@ -126,9 +127,10 @@ def partition_picture(
     newest: int = 0,
     has_segments: bool = True,
 ) -> list[Line]:
-    """At most `height` lines of up to `width` cells. `states` has the states of the brokers. The
-    second picture shows at least `newest` records, so that its scale can stay the same while lags
-    change. `has_segments` says whether the source of the snapshot knows segments."""
+    """Draw the logs of a partition's replicas in at most `height` lines of up to `width` cells.
+    `states` has the states of the brokers. The second picture shows at least `newest` records, so
+    that its scale can stay the same while lags change. `has_segments` says whether the source of
+    the snapshot knows segments."""
     drawing = _Drawing(partition, width, symbols, history, states or {}, newest)
     upper, lower = drawing.whole_log(has_segments=has_segments), drawing.newest_records()
     lower += drawing.legend(width)
@@ -146,7 +148,7 @@ def unequal_records(
 
 
 class _Drawing:
-    """Both pictures of a partition, with what they have in common."""
+    """Draws the two pictures of a partition: the whole log, and its newest records."""
 
     def __init__(
         self,
@@ -192,7 +194,7 @@ class _Drawing:
         return max(found, default=0)
 
     def _differences(self) -> Iterator[tuple[int, int]]:
-        """The bounds of records that replicas have or had in place of those of the leader."""
+        """Yield the offset ranges in which a replica has, or had, other records than the leader."""
         for each in self._history.cuts.values():
             yield each.first, each.end
         for replica in self._replicas:
@@ -252,20 +254,21 @@ class _Drawing:
         return max(replica.lag, self._leader_end - different)
 
     def _different(self, replica: ReplicaStatus) -> int | None:
-        """The offset from which on the records of the replica are not those of the leader."""
+        """Return the first offset at which the replica's log differs from the leader's, or None."""
         if replica.role in ("leader", "in-sync"):
             return None
         return self._history.different.get(replica.broker)
 
     def _readable(self) -> list[tuple[str, int]]:
-        """Up to where consumers can read."""
+        """Return the offsets up to which consumers can read, with their names: the high watermark,
+        and the last stable offset if it is lower."""
         found = [("high watermark", self._high_watermark)]
         if self._stable < self._high_watermark:
             found.append(("last stable offset", self._stable))
         return found
 
     def legend(self, width: int) -> list[Line]:
-        """Explains the characters that were drawn."""
+        """Draw the legend for the characters that were used."""
         cells = self._fills.cells
         items = []
         if self._newest.record_cells > 1 and Kind.RECORDS in self._shown:
@@ -306,7 +309,7 @@ class _Drawing:
         return row.add(" " + first, style).add(right(numbers[1], rest - 1), style).line()
 
     def _ruler(self, title: str, axis: Axis, columns: tuple[str, str]) -> Line:
-        """The title, and round offsets above the columns where they begin."""
+        """Draw the title, and round offsets above the columns where they begin."""
         row = self._row(title, "title")
         for column, text in axis.ticks(self._end, with_first=axis is self._newest):
             row.gap(1 + LABEL + column).add(self._fills.tick + text, "dim")
@@ -322,7 +325,8 @@ class _Drawing:
         return self._end_of_row(row.extend(self._bar(replica, axis)), numbers)
 
     def _mark(self, name: str, offset: int, axis: Axis, numbers: tuple[str, str]) -> Line:
-        """A line that ends below the last record before the offset."""
+        """Draw a horizontal line that marks an offset. It ends below the last record before that
+        offset."""
         row = self._row(name, "label")
         last = axis.columns_before(offset) - (2 if axis.record_cells > 1 else 1)
         if last >= 0:
@@ -330,7 +334,8 @@ class _Drawing:
         return self._end_of_row(row, numbers)
 
     def _cut(self, removed: Cut, axis: Axis) -> list[Line]:
-        """The row below a replica that has removed records. Nothing if they are too few to see."""
+        """Draw the row below a replica that has truncated its log. Return no row if the records are
+        too few to see."""
         first, end = axis.columns_before(removed.first), axis.columns_before(removed.end)
         if end == first:
             return []
@@ -371,8 +376,8 @@ class _Drawing:
         return row.line()
 
     def _parts(self, replica: ReplicaStatus) -> Iterator[tuple[Kind, int]]:
-        """What the log of a replica consists of: each kind, and the offset where it ends. A part
-        may end before the one that precedes it; then there is none of it."""
+        """Yield the parts of a replica's log as (kind, end offset). A part that ends before the
+        preceding one is empty."""
         assert replica.log_end is not None
         different = self._different(replica)
         same = replica.log_end if different is None else min(different, replica.log_end)
@@ -394,8 +399,8 @@ class _Drawing:
 
 
 def at_the_same_time(partition: PartitionStatus) -> Sequence[ReplicaStatus]:
-    """The replicas as they were when the leader reported its state. Followers report theirs at
-    other times, so a busy partition would seem to have lags that it does not have. A follower in
+    """Return the replicas as they were when the leader reported its state. Followers report theirs
+    at other times, so a busy partition would seem to have lags that it does not have. A follower in
     the ISR has all records below the high watermark, and none that the leader does not have."""
     leader = next((each for each in partition.replicas if each.role == "leader"), None)
     if leader is None or leader.log_end is None or leader.high_watermark is None:

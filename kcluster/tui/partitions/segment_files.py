@@ -1,4 +1,5 @@
-"""The segment files of a replica: a table of them, and the log of a broker that does not run."""
+"""Reads the segment files of a replica, to draw a table of them and to find the log's offsets while
+its broker is down."""
 
 from __future__ import annotations
 
@@ -26,8 +27,8 @@ READ_MAX: Final = 16 << 20
 
 
 def table(directory: Path, log_end: int | None, compacted_end: int = 0) -> Iterator[Line]:
-    """The segments in a directory, oldest first. Below `compacted_end`, the number of records is
-    not known, because it does not follow from the offsets."""
+    """Draw a table of the segments in a directory, oldest first. Below `compacted_end`, the number
+    of records is not known, because it does not follow from the offsets."""
     head = f"    {'BASE OFFSET':>20}{'RECORDS':>12}{'LOG':>8}{'INDEX':>8}{'TIME':>8}{'AGE':>6}"
     yield ((head, "dim"),)
     logs = _logs(directory)
@@ -65,8 +66,8 @@ def _bytes_of(path: Path) -> int | None:
 
 
 def stored(replica: ReplicaStatus, directory: Path, tp: TopicPartition) -> ReplicaStatus:
-    """The state of a replica whose broker does not run, from its files. What the broker reported
-    last may be older, or missing. `directory` is that of the broker."""
+    """Read the state of a replica whose broker does not run, from its files. What the broker
+    reported last may be older, or missing. `directory` is that of the broker."""
     logs = _logs(directory / str(tp))
     segments = [(int(log.stem), size) for log in logs if (size := _bytes_of(log)) is not None]
     if not segments or segments[-1][1] > READ_MAX:
@@ -83,7 +84,7 @@ def stored(replica: ReplicaStatus, directory: Path, tp: TopicPartition) -> Repli
 
 @functools.lru_cache(maxsize=64)
 def _end_of(log: Path, size: int) -> int:
-    """The offset behind the last whole batch in the first `size` bytes."""
+    """Return the offset after the last complete batch in the first `size` bytes of a log file."""
     end = int(log.stem)
     try:
         with log.open("rb") as file:

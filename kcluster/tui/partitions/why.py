@@ -50,7 +50,8 @@ def leader_text(partition: PartitionStatus, history: History | None) -> str:
 
 
 def _how_elected(history: History | None, change: Change) -> str:
-    """For example "elected from the ELR"; empty for an ordinary election."""
+    """Say how a leader was elected, for example "elected from the ELR". Return "" for an ordinary
+    election."""
     for each in history.leaderships if history is not None else []:
         if each.leader_epoch == change.leader_epoch and each.at_ms >= change.at_ms:
             return SOURCES.get(each.source, "")
@@ -58,7 +59,7 @@ def _how_elected(history: History | None, change: Change) -> str:
 
 
 def change_rows(history: History | None, width: int) -> list[Line]:
-    """The changes with their causes, the newest first."""
+    """Draw the changes of a partition with their causes, the newest first."""
     if history is None or not history.changes:
         return [((" no changes are stored", "dim"),)]
     newest = history.changes[-CHANGES_MAX:]

@@ -1,4 +1,4 @@
-"""Adds the JSON of keys and values with a schema to the records that the TUI has read."""
+"""Decodes keys and values that have a schema into JSON, for the records that the TUI has read."""
 
 from __future__ import annotations
 
@@ -8,8 +8,9 @@ from kcluster.tui.records.reading import Seen
 
 
 class Decoding:
-    """It may wait for the registry, so only background threads call it. Each page has its own,
-    because an id may mean another schema after a snapshot was restored."""
+    """Decodes records with the schemas of the registry. It may wait for the registry, so only
+    background threads call it. Each page has its own, because an id may mean another schema after a
+    snapshot was restored."""
 
     def __init__(self, client: RegistryClient) -> None:
         self._values = Values(client)
@@ -18,7 +19,7 @@ class Decoding:
         return SearchDecoder(self._values)
 
     def __call__(self, seen: Seen) -> None:
-        """`seen` has the whole record."""
+        """Store the decoded key and value in `seen`, which must hold the complete record."""
         record = seen.record
         for part, content in (("key", record.key), ("value", record.value)):
             try:

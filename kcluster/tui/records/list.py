@@ -1,4 +1,5 @@
-"""The pages Records and Matches share these columns, and the thread that reads."""
+"""The base class of the pages that list records or search results. It draws the columns, and reads
+records in a thread."""
 
 from __future__ import annotations
 
@@ -55,7 +56,7 @@ class RecordList(ListPage[Seen]):
     every_s = 0.01
 
     def __init__(self, host: Host, topic: str, partition: int | None) -> None:
-        """`partition`: None for all partitions."""
+        """List the records of one partition, or of all if `partition` is None."""
         super().__init__(host)
         self._topic = topic
         self._partition = partition
@@ -89,18 +90,20 @@ class RecordList(ListPage[Seen]):
     # --- what a page defines --------------------------------------------------------------
 
     def _begin(self) -> None:
-        """Begin with the first logs of a topic, or of a new topic with the same name."""
+        """Start reading when the offsets of the topic are first known, or those of a new topic with
+        the same name."""
         raise NotImplementedError
 
     def _took_logs(self) -> None:
-        """`_logs` is that of a new snapshot."""
+        """React to a new snapshot, after `_logs` was updated from it."""
 
     def _next_read(self) -> Read | None:
-        """What to read now, if anything."""
+        """Return what to read next, or None if nothing is needed."""
         raise NotImplementedError
 
     def _took(self, read: Read, parts: Sequence[Part]) -> bool:
-        """Take over what was read. False when nothing should be read before the next snapshot."""
+        """Store the result of a read. Return False if nothing should be read before the next
+        snapshot."""
         raise NotImplementedError
 
     # --- data -----------------------------------------------------------------------------
@@ -245,7 +248,8 @@ class RecordList(ListPage[Seen]):
         return in_one_line(value, self._format, room, is_cut=row.is_cut)
 
     def _time(self, at_ms: int, width: int) -> str:
-        """The time of day, or the date if that is another day."""
+        """Format a timestamp as the time of day, or as a date if it is 12 hours or more from
+        now."""
         now_ms = self.view.snapshot.at_ms if self.view.snapshot is not None else at_ms
         if at_ms < 0:
             return figures.NONE

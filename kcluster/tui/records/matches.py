@@ -7,7 +7,7 @@ forwards, so the search goes back range by range. It always continues with the p
 come least far back in time.
 
 At most ROWS_MAX matches are kept. The search rests when no partition can have a newer one than the
-last of them, and goes on when `pass_over` has made room.
+last of them, and goes on when `drop_newest` has made room.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ RANGE_BYTES: Final = 4 << 20
 
 @dataclass(slots=True)
 class Searched:
-    """What the search has seen of one partition."""
+    """The progress of the search in one partition."""
 
     log: Extent
     first: int
@@ -56,7 +56,8 @@ class RecordMatches:
         self._was_older = False
 
     def update(self, logs: Mapping[int, Extent]) -> None:
-        """Take over the logs of a new snapshot. The search waits for those that are missing."""
+        """Apply the log offsets of a new snapshot. The search waits for partitions that are missing
+        from `logs`."""
         for index, log in logs.items():
             scan = self.partitions.setdefault(index, Searched(log, log.end, log.end, READ_ROWS))
             # Records are read again when their transaction has ended, to learn how. An unclean
@@ -84,7 +85,8 @@ class RecordMatches:
         )
 
     def unfinished(self) -> dict[int, Searched]:
-        """The partitions that may have further matches for the list, before their `first`."""
+        """Return the partitions that may have further matches for the list before their `first`
+        offset."""
         last_ms = self.rows[-1].order_ms if len(self.rows) >= ROWS_MAX else None
         return {
             index: scan
@@ -105,12 +107,13 @@ class RecordMatches:
             self.passed += READ_ROWS
 
     def slow_down(self) -> None:
-        """Begin anew with short ranges, because a read has taken too long."""
+        """Go back to short ranges, because a read has taken too long."""
         for scan in self.partitions.values():
             scan.span = READ_ROWS
 
     def next_read(self, *, follows: bool) -> Read | None:
-        """What to read now, if anything. With `follows`, new records take turns with old ones."""
+        """Return what to read next, or None. With `follows`, reads of new records alternate with
+        reads of older ones."""
         older = [(index, scan) for index, scan in self.unfinished().items() if not scan.is_waiting]
         newer = [
             (index, scan)
@@ -132,7 +135,7 @@ class RecordMatches:
         return Read(ranges, is_older, self._number) if ranges else None
 
     def took(self, read: Read, parts: Sequence[Part]) -> None:
-        """Take over what was read."""
+        """Add the matches of a finished read, and advance the search in its partitions."""
         if read.number != self._number:
             return
         self._number += 1

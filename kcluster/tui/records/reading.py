@@ -41,7 +41,7 @@ class Range(NamedTuple):
     offset: int
     """The first offset to read."""
     until: int
-    """Exclusive."""
+    """The end offset, exclusive."""
     stable: int
     """The last stable offset: transactions with records below it have ended."""
     limit: int
@@ -54,11 +54,11 @@ class Range(NamedTuple):
 
 @dataclass(slots=True)
 class Seen:
-    """A record or a marker as the page has it."""
+    """A record or a transaction marker, with the details that the TUI shows about it."""
 
     partition: int
     record: Record
-    """Its key, value and headers may be cut."""
+    """The record, whose key, value and headers may be truncated."""
     size: int
     """Bytes of the whole key, value and headers."""
     value_size: int
@@ -90,7 +90,7 @@ Decode = Callable[[Seen], None]
 
 @dataclass(slots=True)
 class Part:
-    """What was read of one range."""
+    """The result of reading one range of offsets."""
 
     range: Range
     first: int
@@ -102,7 +102,7 @@ class Part:
     """The size of the batches that were read, and DECODED_BYTES for each record that a search has
     decoded. It limits how long the next range takes."""
     first_ms: int | None = None
-    """The largest timestamp in the first of them."""
+    """The largest timestamp in the first batch that was read."""
     error: ErrorCode = ErrorCode.NONE
 
 
@@ -144,8 +144,8 @@ def _needs_more(part: Part) -> bool:
 
 
 def _next_fetch(topic: str, part: Part) -> PartitionFetch:
-    """Below the last stable offset, read_committed returns the same records as read_uncommitted,
-    and also says which ones are aborted."""
+    """Build the next fetch for a range. Below the last stable offset, read_committed returns the
+    same records as read_uncommitted, and also says which ones are aborted."""
     position = FetchPosition(TopicPartition(topic, part.range.partition), part.next)
     return PartitionFetch(part.range.leader, position, part.next < part.range.stable)
 
@@ -229,7 +229,7 @@ def _cut(header: Header) -> Header:
 
 
 def marker_text(seen: Seen) -> str:
-    """What a marker says: that the transaction of a producer was committed or aborted."""
+    """Describe a transaction marker: which producer committed or aborted its transaction."""
     marker = decode_marker(seen.record)
     if marker is None:
         return "control record"

@@ -30,8 +30,8 @@ HEX_BYTES: Final = 16
 
 
 def key_and_value(seen: Seen, form: str) -> tuple[bytes | None, bytes | None]:
-    """What to show of a record. The formats TEXT and BYTES show what is stored, also with a
-    schema."""
+    """Return the key and the value to show for a record. The formats TEXT and BYTES show the stored
+    bytes, even if there is a schema."""
     decoded = seen.decoded if form in (AUTO, JSON) else {}
     return decoded.get("key", seen.record.key), decoded.get("value", seen.record.value)
 
@@ -66,7 +66,8 @@ def in_one_line(content: bytes | None, form: str, width: int, *, is_cut: bool = 
 
 
 def _json(content: bytes, indent: int) -> str | None:
-    """The content formatted, if it is JSON. The order of fields and the digits of numbers stay."""
+    """Reformat the content as JSON, or return None if it is not JSON. The order of fields and the
+    digits of numbers are kept."""
     try:
         return msgspec.json.format(content, indent=indent).decode()
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
@@ -74,7 +75,7 @@ def _json(content: bytes, indent: int) -> str | None:
 
 
 def in_lines(content: bytes | None, form: str, width: int) -> Iterator[str]:
-    """The whole content in rows of this width."""
+    """Format a whole key, value or header as lines of this width."""
     if not content:
         yield NULL if content is None else EMPTY_TEXT
         return

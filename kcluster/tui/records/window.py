@@ -1,4 +1,5 @@
-"""The records that the page Records has: a part of a topic that moves with the cursor.
+"""Keeps the records that the page of records shows: a window over a topic that moves with the
+cursor.
 
     older records <--Read-- [ firsts .. positions ) --Read--> newer records
 
@@ -36,7 +37,7 @@ LATEST_MS: Final = 1 << 63
 
 
 class Extent(NamedTuple):
-    """What a partition has for readers."""
+    """The leader and the offset bounds of a partition's log."""
 
     leader: int
     start: int
@@ -67,7 +68,7 @@ class Read(NamedTuple):
     ranges: list[Range]
     is_older: bool
     number: int
-    """The window ignores the result when it has begun anew since."""
+    """Identifies the read, so that its result is ignored if the window has restarted since."""
 
 
 class RecordWindow:
@@ -96,7 +97,7 @@ class RecordWindow:
     # --- where it is ----------------------------------------------------------------------
 
     def begin_at(self, offsets: Mapping[int, int], *, is_live: bool = False) -> None:
-        """Begin anew at these offsets, by partition."""
+        """Empty the window, and restart it at the given offset in each partition."""
         self.rows = []
         self.is_live = is_live
         self._passed = 0
@@ -105,7 +106,7 @@ class RecordWindow:
         self._firsts, self._positions = dict(offsets), dict(offsets)
 
     def follow(self, logs: Mapping[int, Extent]) -> None:
-        """Begin anew with the newest records."""
+        """Restart the window at the newest records, and follow new ones as they arrive."""
         self.begin_at({index: log.end for index, log in logs.items()}, is_live=True)
 
     def newer(self, logs: Mapping[int, Extent]) -> int:
@@ -122,8 +123,8 @@ class RecordWindow:
     # --- reading --------------------------------------------------------------------------
 
     def next_read(self, logs: Mapping[int, Extent], above: int, below: int) -> Read | None:
-        """What to read now, if anything. `above` and `below` are the numbers of rows on both sides
-        of the cursor."""
+        """Return what to read next, or None. `above` and `below` are the numbers of rows on both
+        sides of the cursor."""
         self._adjust(logs)
         new = self.newer(logs)
         if self.is_live and new > FLOOD_ROWS:
@@ -143,7 +144,8 @@ class RecordWindow:
         return None
 
     def _newer_range(self, index: int, log: Extent, partitions: int) -> Range:
-        """`partitions`: how many are read together."""
+        """Return the next range of newer records of one partition. `partitions` is how many are
+        read together."""
         count = _count(log, partitions)
         return Range(index, log.leader, self._positions[index], log.end, log.stable, count)
 
@@ -153,8 +155,8 @@ class RecordWindow:
         return Range(index, log.leader, offset, until, log.stable, 2 * count, offset == log.start)
 
     def _adjust(self, logs: Mapping[int, Extent]) -> None:
-        """Follow the logs: partitions are added, and old records deleted. An unclean election may
-        remove the newest ones."""
+        """Adjust the window to the logs: partitions are added, old records are deleted, and an
+        unclean election may remove the newest ones."""
         gone = False
         for index, log in logs.items():
             at = self._positions.setdefault(index, log.start)
@@ -171,8 +173,8 @@ class RecordWindow:
         return self._firsts[index] <= row.offset < self._positions[index]
 
     def took(self, read: Read, parts: Sequence[Part]) -> bool:
-        """Take over what was read. False when there was nothing, so that it is tried again only
-        after the next snapshot."""
+        """Add the records of a finished read. Return False if there were none, so that the read is
+        retried only after the next snapshot."""
         if read.number != self._number:
             return True
         self._number += 1
@@ -232,7 +234,8 @@ class RecordWindow:
         return _ordered(taken)
 
     def _settle(self) -> None:
-        """Markers say how the transactions have ended that were open when they were read."""
+        """Mark records of open transactions as committed or aborted, once their markers have been
+        read."""
         if not any(row.state == OPEN for row in self.rows):
             return
         ended: dict[tuple[int, int], bool] = {}

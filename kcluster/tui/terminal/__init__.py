@@ -3,6 +3,6 @@
 driver       is Textual's driver for a terminal
 outbox       writes in a thread, so that the application never waits for the terminal
 background   asks the terminal whether it is dark or light
-ending       ends the process in time after a signal, or when its terminal is gone
+shutdown     exits the process in time after a signal, or when its terminal is gone
 svg          saves what the terminal shows as an SVG file
 """

@@ -22,7 +22,8 @@ RESPONSE_S = 1.0
 
 
 class Background:
-    """Inside this context, the terminal shows neither what is typed nor its response."""
+    """A context manager that asks the terminal for its background colour. Inside it, the terminal
+    echoes neither what is typed nor its response."""
 
     def __init__(self, terminal: int | None = None) -> None:
         self._terminal = sys.stdin.fileno() if terminal is None else terminal
@@ -42,7 +43,8 @@ class Background:
         termios.tcsetattr(self._terminal, how, self._before)
 
     def colour(self) -> tuple[int, int, int] | None:
-        """Red, green and blue between 0 and 255; None when the terminal does not say."""
+        """Wait for the response, and return red, green and blue between 0 and 255. Return None if
+        the terminal does not report its colour."""
         response, deadline = b"", time.monotonic() + RESPONSE_S
         while not END.search(response):
             left_s = deadline - time.monotonic()

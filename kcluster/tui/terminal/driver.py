@@ -11,7 +11,8 @@ ENTER_ALTERNATE_SCREEN = "\x1b[?1049h"
 
 
 class TerminalDriver(LinuxDriver):
-    """Writes through the `Outbox`. Textual has this driver for macOS, too."""
+    """A Textual driver that writes through the `OutputWriter`, so that it does not block. Textual
+    uses the base class on macOS, too."""
 
     def __init__(self, app: Any, **options: Any) -> None:
         """`app` is the `Top`, whose module imports this one."""

@@ -1,7 +1,7 @@
-"""Ends the process of the TUI after a signal or at the end of its input, whatever it is doing.
+"""Makes the TUI's process exit after a signal or at the end of its input, whatever it is doing.
 
 A thread waits for both, because the main thread may be busy, or may wait for a terminal that does
-not read. The thread first asks the application to end. If the process is still there after
+not read. The thread first asks the application to exit. If the process is still there after
 `GRACE_S`, the thread kills the child processes, restores the terminal, and exits.
 """
 
@@ -38,12 +38,13 @@ RESTORE: Final = (
 
 
 class Ending:
-    """In its `with` block, the process ends in time after one of the signals."""
+    """A context manager that makes the process exit within a deadline after one of the signals."""
 
     def __init__(
         self, signals: Iterable[int] = ENDING_SIGNALS, *, exit_code: int | None = None
     ) -> None:
-        """`exit_code` is that of a process that had to be ended; by default 128 plus the signal."""
+        """`exit_code` is used when the process is forced to exit. The default is 128 plus the
+        signal number."""
         self.signal = 0
         """The first signal that has arrived, or 0."""
         self.kills: list[Callable[[], object]] = []
@@ -76,7 +77,7 @@ class Ending:
         os.close(self._arrived)
 
     def listen(self, on_end: Callable[[], object]) -> None:
-        """Have `on_end` called, from any thread and maybe twice, when the process shall end. This
+        """Have `on_end` called, from any thread and maybe twice, when the process has to exit. This
         also takes the signals back from Textual's `WebDriver`."""
         # Python writes the number of a signal to this pipe at once. A handler would have to wait
         # for the main thread.
@@ -119,17 +120,19 @@ class Ending:
         return False
 
     def _prepare(self) -> None:
-        """Subclasses act here before the application is asked to end."""
+        """A hook for subclasses, which is called before the application is asked to exit."""
 
     def _restore(self) -> None:
-        """Subclasses restore the terminal here, before the process is ended."""
+        """A hook for subclasses, which restore the terminal here before the process is forced to
+        exit."""
 
 
 class TuiEnding(Ending):
-    """The end of a process that shows the TUI. The end of its input counts as SIGHUP."""
+    """The shutdown guard of a process that shows the TUI. The end of its input counts as SIGHUP."""
 
     def __init__(self, *, is_tab: bool) -> None:
-        """The process of a browser's tab has pipes in place of a terminal."""
+        """`is_tab` is True for a process that serves a browser tab, which has pipes instead of a
+        terminal."""
         super().__init__()
         self.is_tab = is_tab
         self.outbox = Outbox(1 if is_tab else 2)  # as Textual's drivers
@@ -155,7 +158,8 @@ class TuiEnding(Ending):
         return not (self.is_tab or os.isatty(0))
 
     def _prepare(self) -> None:
-        """Without a terminal, a note must not fail and so keep the command from its last steps."""
+        """Redirect the output to /dev/null if the terminal is gone, so that a failed write does not
+        keep the command from its last steps."""
         if self._is_terminal_gone():
             with open(os.devnull, "wb") as nowhere:  # noqa: PTH123
                 os.dup2(nowhere.fileno(), 1)

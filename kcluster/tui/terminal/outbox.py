@@ -38,8 +38,8 @@ class Outbox:
                 self._changed.notify_all()
 
     def is_behind(self, on_empty: Callable[[], object]) -> bool:
-        """Whether the terminal has yet to read much. If so, the thread calls `on_empty` once when
-        all is written."""
+        """Return whether more than BEHIND_BYTES are unwritten. If so, the thread calls `on_empty`
+        once when all is written."""
         with self._changed:
             if len(self._unwritten) <= BEHIND_BYTES:
                 return False
@@ -70,7 +70,7 @@ class Outbox:
             try:
                 self._write_whole(piece)
             except OSError:
-                self.close()  # the terminal is gone, which `ending.py` notices at the input
+                self.close()  # the terminal is gone, which `shutdown.py` notices at the input
             with self._changed:
                 self._is_writing = False
                 self._changed.notify_all()

@@ -93,7 +93,7 @@ def _is_shape(character: str) -> bool:
 
 
 def _shape(shape: str, count: int, x: float, y: float, named: str) -> str:
-    """`count` times the same character."""
+    """Return the SVG for a run of `count` equal box-drawing or block characters."""
     if shape in ARMS:
         return f'<path{named} d="{"".join(_arms(shape, count, x, y))}"/>'
     if shape == NARROWER:

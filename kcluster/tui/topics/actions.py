@@ -39,9 +39,9 @@ LONG_VALUE: Final = 200
 
 
 def _settings(host: Host, text: str) -> dict[str, str]:
-    """Read `retention.ms=60000 cleanup.policy=compact`. ValueError, for the user, if a setting is
-    unknown or has a wrong value. An external cluster may have further settings, which it checks
-    itself."""
+    """Parse settings such as `retention.ms=60000 cleanup.policy=compact`. Raise ValueError, with a
+    message for the user, if a setting is unknown or has a wrong value. An external cluster may have
+    further settings, which it checks itself."""
     found = {}
     for word in shlex.split(re.sub(r"\s*=\s*", "=", text)):
         name, equals, value = word.strip(",").partition("=")
@@ -252,7 +252,8 @@ def write(host: Host, topic: str, key: bytes | None = None, partition: int | Non
 
 
 def _text(key: bytes | None) -> str:
-    """A key that the form can suggest: it must be the same when it is written again."""
+    """Return the key as text for the form, or "" if it would not be the same when it is written
+    again."""
     try:
         text = (key or b"").decode()
     except UnicodeDecodeError:
@@ -325,7 +326,7 @@ def _write(
 
 def _warning_of_subject(host: Host, topic: str, key: str | None, value: str | None) -> str:
     """Return a warning if the topic has a schema for a key or value that was written without it.
-    Otherwise, return an empty text."""
+    Otherwise, return an empty string."""
     registry = host.view.registry
     for part, text in ("value", value), ("key", key):
         if registry is not None and text is not None:

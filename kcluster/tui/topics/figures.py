@@ -23,7 +23,7 @@ class TopicFigures:
     size: int | None = None
     """Bytes of the leaders' logs."""
     records_per_s: float | None = None
-    """None until there are two snapshots."""
+    """The write rate, or None until there are two snapshots."""
     bytes_per_s: float | None = None
     settings: Mapping[str, str] = field(default_factory=dict)
     """The settings that the topic itself has."""
@@ -48,8 +48,9 @@ def leader_of(partition: PartitionStatus) -> ReplicaStatus | None:
 
 
 def topic_figures(snapshot: ClusterSnapshot, past: Sequence[ClusterSnapshot]) -> list[TopicFigures]:
-    """All topics, sorted by name. Rates are averages since the oldest snapshot of `past`. The
-    offsets of an external cluster have different ages, so its source measures the rates."""
+    """Compute the statistics of all topics, sorted by name. Rates are averages since the oldest
+    snapshot of `past`. The offsets of an external cluster have different ages, so its source
+    measures the rates."""
     before = next((each for each in past if each.at_ms < snapshot.at_ms), None)
     measured = {}
     if snapshot.external is not None:

@@ -17,8 +17,8 @@ REPORT_MOUSE: Final = re.compile(r"\x1b\[\?10(00|03|06|15)h")
 
 
 class TabDriver(WebDriver):
-    """Writes through the `Outbox`, because a browser may stop reading. `tab.py` describes the
-    packets."""
+    """Textual's driver for a browser tab. It writes through the `OutputWriter`, because a browser
+    may stop reading. `tab.py` describes the packets."""
 
     def __init__(self, app: Top, *, mouse: bool = True, **options: Any) -> None:
         super().__init__(app, mouse=mouse, **options)

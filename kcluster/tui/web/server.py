@@ -64,7 +64,8 @@ class Server:
     def __init__(
         self, command: Sequence[str], host: str, *, title: str, is_read_only: bool
     ) -> None:
-        """`command` shows the TUI of one tab. `host` is the name or address that users open."""
+        """`command` is the command line that runs the TUI for one tab. `host` is the name or
+        address that users open."""
         self.token = secrets.token_hex(16)
         self._command = command
         self._title = title
@@ -72,13 +73,14 @@ class Server:
         self._names = {host.lower()}
         self._sockets: set[web.WebSocketResponse] = set()
         self._processes = asyncio.Semaphore(TABS_MAX)
-        """A process ends a little later than its WebSocket, and the next one waits for that."""
+        """Limits the number of tab processes. A process exits a little after its WebSocket closes,
+        and the next one waits for that."""
 
     async def serve(
         self, listener: socket.socket, ending: Ending, on_ready: Callable[[], object]
     ) -> None:
-        """Serve until `ending` has a signal, and then end all tabs. If that takes too long, this
-        process is ended, and the processes of the tabs notice the end of their input."""
+        """Serve until `ending` has a signal, and then close all tabs. If that takes too long, this
+        process is forced to exit, and the processes of the tabs notice the end of their input."""
         loop, is_asked = asyncio.get_running_loop(), asyncio.Event()
         ending.listen(lambda: loop.call_soon_threadsafe(is_asked.set))
         async with self.serving(listener):

@@ -37,8 +37,8 @@ ENVIRONMENT: Final = {
 
 
 def size(columns: object, rows: object) -> tuple[int, int]:
-    """The size that a page asks for, within the limits. Raises ValueError for other things than
-    whole numbers."""
+    """Return the terminal size that a web page asks for, clamped to the limits. Raise ValueError if
+    the values are not integers."""
     return min(max(int(str(columns)), 1), COLUMNS_MAX), min(max(int(str(rows)), 1), ROWS_MAX)
 
 
@@ -48,7 +48,8 @@ class Tab:
         self._is_read_only = is_read_only
 
     async def run(self, command: Sequence[str], columns: int, rows: int) -> None:
-        """Returns when the process has ended, by itself or because the WebSocket was closed."""
+        """Run the TUI's process for this tab. Return when it has exited, by itself or because the
+        WebSocket was closed."""
         environment = os.environ | ENVIRONMENT | {"COLUMNS": str(columns), "ROWS": str(rows)}
         environment.pop("NO_COLOR", None)  # it is about the terminal of the server
         process = await asyncio.create_subprocess_exec(
@@ -68,7 +69,8 @@ class Tab:
             output.cancel()
 
     async def _pass_input(self, stdin: asyncio.StreamWriter) -> None:
-        """Returns when the WebSocket is closed, or has sent something that no page sends."""
+        """Forward keys and resizes from the browser to the process. Return when the WebSocket is
+        closed, or sends something that our page never sends."""
         with contextlib.suppress(ValueError, RecursionError):
             async for message in self._socket:
                 match message.json() if message.type is WSMsgType.TEXT else None:
@@ -86,7 +88,8 @@ class Tab:
                         return
 
     async def _pass_output(self, process: asyncio.subprocess.Process) -> None:
-        """Pass the TUI on, and then what the process prints at its end."""
+        """Forward the TUI's output to the browser, and then what the process prints when it
+        exits."""
         assert process.stdout is not None and process.stderr is not None
         errors = asyncio.create_task(_last_text(process.stderr))
         with contextlib.suppress(asyncio.IncompleteReadError):
@@ -116,7 +119,8 @@ class Tab:
                     return
 
     async def _send(self, message: bytes | list[object]) -> None:
-        """Waits while the browser does not read. Does nothing when the tab is closed."""
+        """Send a message to the browser. This waits while the browser does not read, and does
+        nothing if the tab is closed."""
         with contextlib.suppress(ConnectionError):
             if isinstance(message, bytes):
                 await self._socket.send_bytes(message)

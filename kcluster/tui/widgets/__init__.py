@@ -1,7 +1,7 @@
 """This package has the parts from which all pages are drawn.
 
 lines        builds lines of styled text, and boxes around them
-places       makes the parts of a line clickable
+clickable    makes the parts of a line clickable
 figures      formats numbers, sizes, rates and times
 symbols      has the characters of graphs, frames and states, in Unicode and ASCII
 colours      has the colours for dark and for light terminals

@@ -17,7 +17,7 @@ from kcluster.tui.widgets.lines import Line
 
 
 class Canvas(Widget):
-    """Fills the whole screen."""
+    """The widget that fills the whole screen and shows the lines of the TUI."""
 
     DEFAULT_CSS = "Canvas { width: 100%; height: 100%; background: ansi_default; }"
 

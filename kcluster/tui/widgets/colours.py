@@ -47,7 +47,7 @@ class Palette(NamedTuple):
         raise ValueError(f"there is no style {style!r}")
 
     def rich(self, style: str) -> str:
-        """The style as Rich reads it."""
+        """Translate the name of a style into Rich's notation."""
         bold = "bold " if style in BOLD else ""
         return bold + (self.colour(style) or ("reverse" if style == "reverse" else "default"))
 
@@ -68,9 +68,9 @@ EITHER: Final = Palette(
 
 
 def fitting(background: tuple[int, int, int] | None) -> Palette:
-    """The colours for a terminal with this background: red, green and blue between 0 and 255. When
-    it is None, COLORFGBG may say more: rxvt and Konsole set it to the numbers of two of the sixteen
-    colours, as in 15;0 for white on black."""
+    """Return the colours for a terminal with this background: red, green and blue between 0 and
+    255. When it is None, COLORFGBG may say more: rxvt and Konsole set it to the numbers of two of
+    the sixteen colours, as in 15;0 for white on black."""
     if background is not None:
         red, green, blue = background
         return LIGHT if 0.3 * red + 0.59 * green + 0.11 * blue > 127 else DARK

@@ -1,9 +1,9 @@
 """A dialog is shown over a page, and takes all keys until the user closes it.
 
-Menu     choices; one is chosen by its key, or by the arrows and Enter
-Form     several lines of text
-Prompt   one line of text, in the last line of the TUI, such as a filter
-confirm  a menu that asks before something is lost
+Menu          choices; one is chosen by its key, or by the arrows and Enter
+Form          several text fields
+Prompt        one line of text, in the last line of the TUI, such as a filter
+confirm_menu  a menu that asks before something is lost
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Dialog:
         """Handle a click on this row of the box, counted from its upper edge."""
 
     def draw(self, width: int, height: int, symbols: Symbols) -> list[Line]:
-        """A box of at most this size."""
+        """Draw the dialog as a box of at most this size."""
         raise NotImplementedError
 
 
@@ -108,8 +108,8 @@ class Menu(Dialog):
 
 
 def confirm(question: str, facts: Sequence[str], yes: str, do: Callable[[], object]) -> Menu:
-    """Asks before something is lost. Enter alone changes nothing: the first choice is to go
-    back."""
+    """Return a yes/no menu for an action that loses data. The first choice is to go back, so Enter
+    alone changes nothing."""
     return Menu(
         question, [Choice("n", "no, go back", lambda: None), Choice("y", yes, do)],
         facts=list(facts),
@@ -128,14 +128,14 @@ class Field:
 
 
 class Form(Dialog):
-    """Several lines of text. Enter goes to the next line, and from the last one it finishes the
-    form."""
+    """A dialog with several text fields. Enter moves to the next field, and submits the form from
+    the last one."""
 
     def __init__(
         self, title: str, fields: Sequence[Field], done: Callable[[list[str]], object]
     ) -> None:
-        """`done` receives the texts. When it raises ValueError or an error of kcluster, the form
-        shows that and stays open."""
+        """`done` is called with the text of each field when the form is submitted. When it raises
+        ValueError or an error of kcluster, the form shows that and stays open."""
         self.title = title
         self.problem = ""
         self._fields = fields
@@ -196,7 +196,8 @@ class Form(Dialog):
 
 
 class Prompt(Dialog):
-    """One line of text. Keys that do not edit it, such as the arrows, still work on the page."""
+    """A dialog that reads one line of text. Keys that do not edit it, such as the arrows, still
+    work on the page."""
 
     def __init__(
         self,
@@ -247,6 +248,6 @@ class Prompt(Dialog):
 
 
 def filter_prompt(text: str, changed: Callable[[str], object]) -> Prompt:
-    """Asks by which words the rows of a list are filtered. They change while the user types."""
+    """Return the prompt for the filter of a list. The rows are filtered while the user types."""
     hint = "part of the name; enter keeps it, esc clears it"
     return Prompt("filter", hint, text=text, changed=changed)

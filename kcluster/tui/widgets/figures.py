@@ -14,7 +14,7 @@ clock = time_of_day
 
 
 def count(number: int | None) -> str:
-    """212, 9.1k, 31k, 4.2M."""
+    """Format a number briefly, such as "212", "9.1k" or "4.2M"."""
     if number is None:
         return NONE
     if number < 1000:
@@ -28,14 +28,14 @@ def count(number: int | None) -> str:
 
 
 def records_rate(per_s: float | None) -> str:
-    """Records per second: 0, <1, 212, 9.1k."""
+    """Format a rate in records per second, such as "0", "<1", "212" or "9.1k"."""
     if per_s is None:
         return NONE
     return count(int(per_s + 0.5)) if per_s >= 1 or not per_s else "<1"
 
 
 def rate(bytes_per_s: float | None) -> str:
-    """Bytes per second in units of 1000: 0 B/s, 1.4 MB/s."""
+    """Format a rate in bytes per second with units of 1000, such as "0 B/s" or "1.4 MB/s"."""
     if bytes_per_s is None:
         return NONE
     for unit in ("B", "kB", "MB"):
@@ -47,12 +47,12 @@ def rate(bytes_per_s: float | None) -> str:
 
 
 def short_rate(bytes_per_s: float | None) -> str:
-    """Bytes per second as in `rate`, but without "B/s": 1.4M."""
+    """Format a rate like `byte_rate`, but without "B/s", such as "1.4M"."""
     return rate(bytes_per_s).removesuffix("B/s").replace(" ", "")
 
 
 def age(ms: int) -> str:
-    """8s, 3m, 2h, 4d."""
+    """Format a duration in its largest unit, such as "8s", "3m", "2h" or "4d"."""
     seconds = max(0, ms) // 1000
     for unit, length in (("d", 86_400), ("h", 3600), ("m", 60)):
         if seconds >= length:
@@ -72,13 +72,13 @@ def day(at_ms: int) -> str:
 
 
 def date(at_ms: int) -> str:
-    """12-31 23:59, or 2024-12-31 if it is in another year."""
+    """Format a timestamp as "12-31 23:59", or as "2024-12-31" if it is in another year."""
     then, now = time.localtime(at_ms / 1000), time.localtime()
     return time.strftime("%m-%d %H:%M" if then.tm_year == now.tm_year else "%Y-%m-%d", then)
 
 
 def latency(ms: float | None) -> str:
-    """3.1 ms, 214 ms, 1.2 s."""
+    """Format a latency, such as "3.1 ms", "214 ms" or "1.2 s"."""
     if ms is None:
         return NONE
     if ms < 9.95:

@@ -27,14 +27,16 @@ def width_of(text: str) -> int:
 
 @functools.lru_cache(4096)
 def clean(text: str) -> str:
-    """Replaces control characters, and those that change the direction of the text."""
+    """Replace control characters, and characters that change the direction of text, so that a
+    string is safe to draw."""
     if text.isascii() and text.isprintable():
         return text
     return "".join(each if each.isprintable() else "�" for each in text)
 
 
 def cut(text: str, width: int, more: str = "…") -> str:
-    """Shortens the text to `width` cells; `more` at its end shows that something is missing."""
+    """Shorten the text to `width` cells. `more` is put at its end to show that something is
+    missing."""
     if width_of(text) <= width:
         return text
     if width <= width_of(more):
@@ -49,7 +51,7 @@ def cut_partition(topic: str, partition: int, width: int, more: str = "…") -> 
 
 
 def _cut_middle(text: str, width: int) -> str:
-    """Shortens the text to `width` cells, and keeps its beginning and its end."""
+    """Shorten the text to `width` cells, keeping its beginning and its end."""
     if width_of(text) <= width:
         return text
     end = cut(text[::-1], 2 * width // 3, "")[::-1]
@@ -120,7 +122,7 @@ def plain(line: Line) -> str:
 
 
 def fit(line: Line, width: int) -> Line:
-    """Cuts or fills the line to exactly `width` cells."""
+    """Truncate or pad the line to exactly `width` cells."""
     return Row().extend(line).line(width)
 
 
@@ -142,8 +144,8 @@ def box(
     is_active: bool = False,
     title_style: str = "",
 ) -> list[Line]:
-    """Draws a frame of this outer size around the rows. Its upper edge has a title and a hint. A
-    long title loses its middle, because numbers stand at its end."""
+    """Draw a frame of this outer size around the rows. Its upper edge has a title and a hint. A
+    long title loses its middle, because its end often has numbers."""
     edge = "focus" if is_active else "edge"
     inner = width - 2
     title = _cut_middle(f" {title} ", inner - 2)
@@ -164,7 +166,7 @@ def box(
 
 
 def beside(columns: Sequence[Sequence[Line]]) -> list[Line]:
-    """Puts blocks of the same height side by side."""
+    """Join blocks of lines of the same height from left to right."""
     return [tuple(span for line in row for span in line) for row in zip(*columns, strict=True)]
 
 

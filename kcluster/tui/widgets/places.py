@@ -10,7 +10,7 @@ T = TypeVar("T")
 
 
 class Places(Row, Generic[T]):
-    """A row whose parts stand for something that a click chooses."""
+    """A line with clickable cells. Each cell has a value, which a click on it selects."""
 
     __slots__ = ("_places",)
 

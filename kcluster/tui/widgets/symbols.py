@@ -22,9 +22,9 @@ class Symbols:
     across: str
     down: str
     up: str
-    """A process that runs."""
+    """The symbol of a running process."""
     ended: str
-    """A process that was killed or failed, and errors."""
+    """The symbol of a killed or failed process, and of errors."""
     warns: str
     pauses: str
     starts: str
@@ -47,7 +47,8 @@ ASCII = Symbols(
 
 
 def block(heights: str, share: float) -> str:
-    """The bar for a share between 0 and 1. The lowest bar stands for 0, too."""
+    """Return the character of `heights` for a share between 0 and 1. The lowest bar also stands for
+    0."""
     last = len(heights) - 1
     return heights[min(last, max(0, int(share * last + 0.5)))]
 
@@ -58,7 +59,8 @@ ASCII_BY_SYMBOL = str.maketrans(
 
 
 def to_ascii(text: str) -> str:
-    """Converts the text without changing its width. Other characters become question marks."""
+    """Convert the text to ASCII without changing its width. Characters without a substitute become
+    question marks."""
     if text.isascii():
         return text
     text = text.translate(ASCII_BY_SYMBOL)

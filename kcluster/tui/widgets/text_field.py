@@ -15,7 +15,7 @@ class TextField:
         """The number of characters before the cursor."""
 
     def press(self, key: str, character: str) -> bool:
-        """Change the text by a key. False when the key means nothing here."""
+        """Edit the text according to a key press. Return False if the key has no meaning here."""
         match key:
             case "backspace":
                 self.text = self.text[: max(0, self._at - 1)] + self.text[self._at :]

@@ -3,7 +3,7 @@
 servers                 between servers: registration, replication, metadata. Begin here
 share_commands          from brokers to the share coordinator
 monitoring              requests for the state of a server
-sealing                 before a snapshot of the cluster is saved
+snapshot_messages       before a snapshot of the cluster is saved
 clock_moves             when the clock of the cluster is moved forward
 cleanup                 delete old segments and compact logs at once
 control, events         between the supervisor and its clients

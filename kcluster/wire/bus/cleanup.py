@@ -37,11 +37,11 @@ class CleanUp(msgspec.Struct, frozen=True, tag=True):
 
     request: int
     topics: list[str] = []
-    """None for all topics except the internal ones."""
+    """The topics to clean up. An empty list means all except the internal ones."""
 
 
 class CleanedLog(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One replica of a broker."""
+    """What a cleanup has deleted or compacted in one replica, and why it keeps the rest."""
 
     topic: str
     partition: int
@@ -54,7 +54,7 @@ class CleanedLog(msgspec.Struct, frozen=True, omit_defaults=True):
     segments: int = 0
     """How many segments this request has deleted."""
     size_bytes: int = 0
-    """Their size."""
+    """The total size of the deleted segments."""
     compactions: int = 0
     """How often this incarnation of the broker has compacted the log."""
     compacted: tuple[int, int] = (0, 0)

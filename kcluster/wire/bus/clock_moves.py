@@ -17,7 +17,8 @@ class MoveClock(msgspec.Struct, frozen=True, tag=True):
 
 
 class ClockMoved(msgspec.Struct, frozen=True, tag=True):
-    """The response to the `MoveClock` with this number, when that is done."""
+    """The response to the `MoveClock` with this number, sent when the process has moved its
+    clock."""
 
     number: int
     ahead_ms: int

@@ -57,12 +57,13 @@ class Up(msgspec.Struct, frozen=True, tag=True):
     """Whether to delete the existing data of the cluster first."""
     is_detached: bool = False
     """Whether the cluster runs in the background. Otherwise it is stopped when the program that has
-    started the supervisor ends."""
+    started the supervisor exits."""
     timeout_ms: int = 30_000
     transport: str | None = None
     """ipc or tcp: the transport between the processes of the cluster."""
     racks: list[str] | None = None
-    """The racks over which brokers are spread in turn. With an empty list, brokers have no rack."""
+    """The racks over which brokers are spread round-robin. With an empty list, brokers have no
+    rack."""
     first_id: int | None = None
     """The id of the first broker of a new cluster; the others count up from it."""
     like_kafka: str | None = None
@@ -136,7 +137,7 @@ class Describe(msgspec.Struct, frozen=True, tag=True):
 
 class Kill(msgspec.Struct, frozen=True, tag=True):
     """Send `signal` to processes, and do not restart them, except after `restart_after_ms`.
-    The response comes when the processes have ended, or at once for a signal that does not end
+    The response comes when the processes have exited, or at once for a signal that does not end
     them. After `timeout_ms` it gets a response in any case.
 
     In all commands, `ids` are the ids of brokers, or COORDINATOR. 0 also stands for the coordinator
@@ -153,7 +154,8 @@ class Kill(msgspec.Struct, frozen=True, tag=True):
     the killed ones have ended. A link fault drops what these send to them meanwhile."""
     paused_ms: int = 0
     is_silent: bool = False
-    """Whether the supervisor keeps the end of the brokers to itself. Only with SIGKILL."""
+    """Whether the supervisor does not tell the other processes that the brokers have exited. Only
+    with SIGKILL."""
 
 
 class Start(msgspec.Struct, frozen=True, tag=True):
@@ -248,7 +250,7 @@ class AdvanceClock(msgspec.Struct, frozen=True, tag=True):
 
 
 class Down(msgspec.Struct, frozen=True, tag=True):
-    """Stop the cluster. The response comes when all processes except the supervisor have ended."""
+    """Stop the cluster. The response comes when all processes except the supervisor have exited."""
 
     timeout_ms: int = 30_000
     is_forced: bool = False
@@ -256,8 +258,8 @@ class Down(msgspec.Struct, frozen=True, tag=True):
 
 
 class Follow(msgspec.Struct, frozen=True, tag=True):
-    """Requests new events. The supervisor sends them as `Told`, each time with the number of this
-    request. It stops after `lease_ms` unless the client repeats the request."""
+    """Requests new events. The supervisor sends them as `NewEvents`, each time with the number of
+    this request. It stops after `lease_ms` unless the client repeats the request."""
 
     after: int
     """Events begin after this sequence number, or with the next event when it is -1."""
@@ -333,6 +335,9 @@ class RegistryStatus(msgspec.Struct, frozen=True):
 
 
 class Description(msgspec.Struct, frozen=True, tag=True):
+    """The state of the cluster and its processes, as the supervisor returns it for `Describe` and
+    `Watch`."""
+
     name: str
     directory: str
     supervisor_pid: int
@@ -360,7 +365,7 @@ class Description(msgspec.Struct, frozen=True, tag=True):
 
 
 class Moment(msgspec.Struct, frozen=True):
-    """When something happened to a process while a command was carried out."""
+    """Something that happened to a process while a command was carried out, with its time."""
 
     event: str
     """signalled, died, started, ready, ..."""
@@ -390,6 +395,8 @@ class Working(msgspec.Struct, frozen=True, tag=True):
 
 
 class Done(msgspec.Struct, frozen=True, tag=True):
+    """The supervisor's response to a command that it has carried out."""
+
     ids: list[int]
     """The processes that the command was about. After `Heal`, those that run again."""
     moments: list[Moment] = []

@@ -86,8 +86,8 @@ class ClusterEvent(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def first_after_loss(events: Iterable[ClusterEvent]) -> ClusterEvent | None:
-    """The event from which on a journal is complete. None when it has not lost its oldest events.
-    `events` are those of the journal, in its order."""
+    """Return the event from which on a journal is complete, or None if it has not lost its oldest
+    events. `events` are those of the journal, in its order."""
     found, expected = None, 1
     for event in events:
         if event.seq != expected:
@@ -103,7 +103,7 @@ def leader_text(broker: int) -> str:
 
 
 def replicas_text(ids: Iterable[int]) -> str:
-    """Replicas in the order of the assignment: the first one is the preferred leader."""
+    """Format replica ids in the order of the assignment: the first one is the preferred leader."""
     return ",".join(map(str, ids)) or "none"
 
 

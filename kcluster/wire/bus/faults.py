@@ -34,7 +34,7 @@ RESPONSES: Final = "answers"
 
 
 class MessageFault(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind"):
-    """What may happen to messages on their way."""
+    """The base class of faults that drop, delay or throttle messages."""
 
     stops_logs: ClassVar = False
     """Whether it may stop logs, so that their brokers need a restart afterwards (INV-15)."""
@@ -52,7 +52,8 @@ class MessageFault(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind"):
         return self.drop
 
     def _effects(self, noun: str, by: str = "by") -> list[str]:
-        """Texts for users. `noun` says what is affected, and `by` stands before the delay."""
+        """Return a phrase for users about each effect. `noun` says what is affected, and `by` comes
+        before the delay."""
         which = self._which(noun)
         found = [f"drops {which}"] if self.drop else []
         if self.delay_ms:
@@ -65,8 +66,8 @@ class MessageFault(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind"):
         return f"all {noun}" if self.share == 1 else f"{100 * self.share:.6g}% of the {noun}"
 
     def _problem(self, *, has_other: bool) -> str:
-        """Why it cannot be carried out; empty when it can. `has_other` says whether the fault also
-        does what this class does not know."""
+        """Return why the fault is invalid, or "" if it is valid. `has_other` says whether a
+        subclass adds an effect of its own."""
         has_other = bool(has_other or self.delay_ms or self.bytes_per_s)
         if self.drop and has_other:
             return "what is dropped cannot also be delayed or repeated"
@@ -85,7 +86,8 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
     """Broker ids, or COORDINATOR. An empty list stands for all processes that are not on the other
     side."""
     right: list[int]
-    """The same. At least one side is not empty."""
+    """The processes on the other side, in the same form as `left`. At least one side is not
+    empty."""
     is_one_way: bool = False
     """Whether only messages from the left to the right are affected."""
     reorder: bool = False
@@ -104,7 +106,7 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
         )
 
     def is_for(self, id: int) -> bool:
-        """Whether the process carries it out."""
+        """Whether the process with this id carries out the fault."""
         return self._is_left(id) or (not self.is_one_way and self._is_right(id))
 
     def _is_left(self, id: int) -> bool:
@@ -119,7 +121,7 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
         return [*self.left, *self.right]
 
     def of_processes(self, known: Container[int]) -> LinkFault:
-        """The same fault with bus addresses in place of ids as users give them."""
+        """Return the fault with bus addresses in place of the ids that users give."""
         left, right = (
             [process_of_id(id, known) for id in side] for side in (self.left, self.right)
         )
@@ -274,7 +276,8 @@ STRUCK_CLIENTS_MAX: Final = 20
 
 
 class FaultStruck(msgspec.Struct, tag=True):
-    """Broker to supervisor: what has met a request fault in one turn."""
+    """Broker to supervisor: how many requests have triggered a request fault in one turn of the
+    event loop, and from which clients."""
 
     number: int
     requests: int = 0
@@ -293,9 +296,9 @@ class ActiveFault(msgspec.Struct, frozen=True):
     target: str
     effect: str
     since_ms: int
-    """Wall clock."""
+    """When the fault began, by the wall clock."""
     ends_ms: int | None = None
-    """Wall clock. None when it stays until it is healed."""
+    """When the fault ends, by the wall clock. None if it stays until it is healed."""
     struck: int | None = None
     """How many requests have met it. None unless its kind is request."""
     client_ids: list[str] = []

@@ -54,7 +54,7 @@ class CoordinatedTransaction(msgspec.Struct, frozen=True):
     transactional_id: str
     producer_id: int
     started_ms: int
-    """Wall clock time."""
+    """When the transaction began, by the wall clock."""
 
 
 class Replicas(msgspec.Struct, frozen=True, tag=True, omit_defaults=True):
@@ -169,7 +169,7 @@ class ClientConnection(msgspec.Struct, frozen=True):
     user: str = ""
     """Who the client is: the name behind `User:` in an ACL."""
     acks: int | None = None
-    """That of its last Produce request: 0, 1, or -1 for all. None before the first one."""
+    """The acks of its last Produce request: 0, 1, or -1 for all. None before the first one."""
     is_idempotent: bool = False
     """Whether the first record batch that it has sent has a producer id."""
     is_transactional: bool = False
@@ -178,7 +178,7 @@ class ClientConnection(msgspec.Struct, frozen=True):
     writes_to: list[str] = []
     """The existing topics that its Produce requests have named, sorted; at most 50."""
     reads_from: list[str] = []
-    """The same for Fetch and ShareFetch requests."""
+    """The existing topics that its Fetch and ShareFetch requests have named, sorted; at most 50."""
     first_write_ms: int = 0
     """When its first Produce request arrived, by the monotonic clock; 0 before that."""
     is_single_use: bool = False
@@ -201,7 +201,7 @@ class DescribeShares(msgspec.Struct, frozen=True, tag=True):
 
     request: int
     group: str | None = None
-    """None means all groups."""
+    """The share group to describe, or None for all."""
 
 
 class ShareRange(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):

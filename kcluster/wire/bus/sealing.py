@@ -1,4 +1,5 @@
-"""Bus messages before a snapshot of the cluster is saved, so that it has little to copy."""
+"""Bus messages that have brokers roll their segments before a snapshot of the cluster is saved, so
+that it has little to copy."""
 
 from __future__ import annotations
 

@@ -96,7 +96,8 @@ class Announce(msgspec.Struct, frozen=True, tag=True):
 
 
 class Died(msgspec.Struct, frozen=True, tag=True):
-    """An incarnation has ended. The supervisor is its parent, so this is certain."""
+    """Supervisor to other processes: an incarnation of a process has exited. The supervisor is its
+    parent, so this is certain."""
 
     id: int
     incarnation: int
@@ -220,8 +221,8 @@ class MetadataDelta(msgspec.Struct, frozen=True, tag=True):
 
 
 class Heartbeat(msgspec.Struct, frozen=True, tag=True):
-    """Broker to controller, at a third of the session timeout, and when `metadata_offset` has
-    changed."""
+    """Broker to controller: the broker is alive. Sent at a third of the session timeout, and when
+    `metadata_offset` has changed."""
 
     broker_epoch: int
     metadata_offset: int
@@ -242,7 +243,8 @@ class HeartbeatReply(msgspec.Struct, frozen=True, tag=True):
 
 
 class IsrChange(msgspec.Struct, frozen=True):
-    """Compare-and-set on (leader_epoch, partition_epoch), KIP-497; with broker epochs, KIP-903."""
+    """A leader's proposal for the ISR of one partition. It is a compare-and-set on (leader_epoch,
+    partition_epoch), KIP-497, and carries broker epochs, KIP-903."""
 
     topic_id: bytes
     partition: int
@@ -273,7 +275,8 @@ class IsrOutcome(msgspec.Struct, frozen=True):
 
 
 class PartitionAltered(msgspec.Struct, frozen=True, tag=True):
-    """Sent when the changes are committed. They also arrive as `MetadataDelta`."""
+    """Controller to leader: the response to `AlterPartition`, sent when the changes are committed.
+    They also arrive as `MetadataDelta`."""
 
     request: int
     outcomes: list[IsrOutcome]
@@ -309,9 +312,9 @@ class Forward(msgspec.Struct, frozen=True, tag=True):
 
 
 class Forwarded(msgspec.Struct, frozen=True, tag=True):
-    """The response body in the payload frame. Sent when the change is committed and all running
-    brokers have applied it, or after 1 s (REP-10). With an `error` other than 0 there is no
-    body."""
+    """Controller to broker: the response to `Forward`, with its body in the payload frame. Sent
+    when the change is committed and all running brokers have applied it, or after 1 s (REP-10).
+    With an `error` other than 0 there is no body."""
 
     correlation: int
     error: int = 0
@@ -325,6 +328,8 @@ class AreYouThere(msgspec.Struct, frozen=True, tag=True):
 
 
 class HereIAm(msgspec.Struct, frozen=True, tag=True):
+    """Broker to broker: the response to `AreYouThere`, which shows that the sender runs."""
+
     number: int
     """The number of the `AreYouThere`."""
 
@@ -352,7 +357,7 @@ class OpenEntry(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Open(msgspec.Struct, frozen=True, tag=True):
-    """Follower to leader: opens streams."""
+    """Follower to leader: opens a replication stream for each of these partitions."""
 
     entries: list[OpenEntry]
 
@@ -381,7 +386,8 @@ class RefuseEntry(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Refuse(msgspec.Struct, frozen=True, tag=True):
-    """Leader to follower: refuses streams, for example because it does not lead the partition."""
+    """Leader to follower: refuses replication streams, for example because it does not lead the
+    partition."""
 
     entries: list[RefuseEntry]
 
@@ -436,7 +442,8 @@ class KafkaRequest(msgspec.Struct, frozen=True, tag=True):
 
 
 class KafkaResponse(msgspec.Struct, frozen=True, tag=True):
-    """The response frame in the payload."""
+    """Broker to client or broker: the response to a `KafkaRequest`, whose frame is in the
+    payload."""
 
 
 class ShareRequest(msgspec.Struct, frozen=True, tag=True):
@@ -446,7 +453,8 @@ class ShareRequest(msgspec.Struct, frozen=True, tag=True):
 
 
 class ShareResponse(msgspec.Struct, frozen=True, tag=True):
-    """The payload has the results of the commands."""
+    """Share coordinator to broker: the response to `ShareRequest`. The payload has the results of
+    the commands."""
 
     correlation: int
 
@@ -499,7 +507,8 @@ DECODER: Final = msgspec.msgpack.Decoder(Envelope)
 
 
 def decode(frame: bytes | bytearray | memoryview) -> Envelope:
-    """Raises msgspec.DecodeError (or its subclass ValidationError) for invalid bytes."""
+    """Decode the envelope of a bus message. Raises msgspec.DecodeError (or its subclass
+    ValidationError) for invalid bytes."""
     try:
         return DECODER.decode(frame)
     except (UnicodeDecodeError, RecursionError) as error:
@@ -515,7 +524,8 @@ _JOINED = Struct(">BI")
 
 
 def join(envelope: bytes, payload: bytes | bytearray | memoryview) -> bytes:
-    """One frame in place of two, which saves server processes some calls of ZeroMQ."""
+    """Combine an envelope and its payload into one frame, which saves server processes some calls
+    of ZeroMQ."""
     return b"".join((_JOINED.pack(JOINED, len(envelope)), envelope, payload))
 
 

@@ -34,7 +34,8 @@ class _Command(msgspec.Struct, frozen=True, tag=True, array_like=True):
 
 
 class Initialize(_Command, frozen=True):
-    """Create the state, unless it exists. Leaders that have read it before are fenced."""
+    """Create the state of a share-partition, unless it exists. Leaders that have read it before are
+    fenced."""
 
     decision: Decision
     start_offset: int
@@ -43,20 +44,25 @@ class Initialize(_Command, frozen=True):
 
 
 class Delete(_Command, frozen=True):
+    """Delete the state of a share-partition."""
+
     decision: Decision
 
 
 class Describe(_Command, frozen=True):
-    """Return the state."""
+    """Return the stored state of a share-partition."""
 
 
 class Read(_Command, frozen=True):
-    """Return the state, and fence leaders of lower epochs."""
+    """Return the stored state of a share-partition to its leader, and fence leaders of lower
+    epochs."""
 
     leader_epoch: int
 
 
 class Write(_Command, frozen=True):
+    """Store a new state of a share-partition."""
+
     snapshot: ShareSnapshotValue
 
 

@@ -3,7 +3,7 @@
 message             `encode` and `decode`: begin here
 frame               the frames and headers around requests and responses
 types               the types of the protocol, with which message classes declare their fields
-plan                reads these declarations
+fields              reads these declarations
 encoding, decoding  generate one function for each class and version
 source              collects the source code of such a function, and compiles it
 varint              integers of variable length

@@ -58,7 +58,7 @@ def refuse_budget(what: str, budget: int) -> NoReturn:
 
 
 def skip_tagged(buffer: memoryview, position: int, end: int, budget: int) -> tuple[int, int]:
-    """Skip a section of tagged fields: (position after it, remaining budget).
+    """Skip a section of tagged fields, and return the position after it and the remaining budget.
 
     They count against the budget because of the time that they take: 100 MiB of empty ones would
     block the event loop for half a minute.

@@ -57,7 +57,8 @@ class RequestHeader(msgspec.Struct, frozen=True, gc=False):
 def parse_request_header(
     frame: memoryview, apis: Mapping[int, Api] = APIS
 ) -> tuple[RequestHeader, int]:
-    """(header, position of the body) of a frame without its length prefix.
+    """Parse the header of a request, given without its length prefix. Return the header and the
+    position of the body.
 
     Raises RemoteProtocolError for a damaged header, and for an API or version that is not in `apis`
     (Kafka then closes the connection). ApiVersions is accepted in any version, because the client
@@ -90,7 +91,8 @@ def parse_request_header(
 def parse_response_header(
     frame: memoryview | bytes, api_key: int, api_version: int
 ) -> tuple[int, int]:
-    """(correlation id, position of the body) of a frame without its length prefix."""
+    """Parse the header of a response, given without its length prefix. Return the correlation id
+    and the position of the body."""
     try:
         [correlation_id] = _CORRELATION.unpack_from(frame)
         position = _CORRELATION.size
@@ -120,8 +122,8 @@ def _skip_header_tags(frame: memoryview, position: int) -> int:
 def response_frame(
     api_key: int, api_version: int, correlation_id: int, body: Sequence[Any]
 ) -> list[Any]:
-    """The whole frame with its length prefix, as a list of parts. `body` is the result of
-    `encode_parts`."""
+    """Build the frame of a response, with its length prefix, as a list of parts. `body` is the
+    result of `encode_parts`."""
     size = sum(map(size_of, body))
     if APIS[api_key].has_flexible_response_header(api_version):
         head = _FLEXIBLE_RESPONSE.pack(size + 5, correlation_id)
@@ -133,7 +135,7 @@ def response_frame(
 def request_frame(
     request: Message, version: int, correlation_id: int, client_id: str | None
 ) -> list[Any]:
-    """The whole frame with its length prefix, as a list of parts."""
+    """Encode a request as a frame with its length prefix, and return it as a list of parts."""
     api = api_of(request)
     body = encode_parts(request, version)
     name = b"" if client_id is None else client_id.encode()

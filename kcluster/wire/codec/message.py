@@ -1,7 +1,7 @@
 """Encodes and decodes the messages of Kafka's protocol.
 
     class ProduceRequest(ApiMessage):     messages/<api>.py declares the fields and their versions
-        | fields_of                       plan.py reads these declarations
+        | fields_of                       fields.py reads these declarations
         | build_decoder, build_encoder    generate one function for each class and version, which
         v                                 is made when it is first needed, and then cached
     decode(ProduceRequest, buffer, 9)     encode(message, 9)
@@ -105,6 +105,7 @@ def encode(message: Message, version: int) -> bytes:
 
 
 def warm(cls: type[Message], version: int) -> None:
-    """Generate both functions now, so that the first message of this kind is not delayed."""
+    """Generate the encoder and the decoder of a message class now, so that the first message of
+    this version is not delayed."""
     _decoder(cls, version)
     _encoder(cls, version)

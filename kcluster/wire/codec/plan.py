@@ -81,8 +81,8 @@ def _field(info: msgspec.structs.FieldInfo, hint: Any) -> Field:
 
 
 def _parse(hint: Any) -> tuple[FieldVersions | None, WireType | type[Struct], bool]:
-    """(versions, type, whether it is an array) of an annotation, which may be nested in Annotated,
-    `| None` and list."""
+    """Return (versions, type, whether it is an array) for an annotation, which may be nested in
+    Annotated, `| None` and list."""
     facts: FieldVersions | None = None
     if typing.get_origin(hint) is typing.Annotated:
         hint, *extras = typing.get_args(hint)

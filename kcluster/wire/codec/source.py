@@ -33,12 +33,13 @@ class Source:
         self._depth -= 1
 
     def fresh(self, stem: str) -> str:
-        """A new name, which is not used in this function yet."""
+        """Return a variable name that the generated function does not use yet."""
         self._fresh += 1
         return f"{stem}_{self._fresh}"
 
     def refer(self, stem: str, value: Any) -> str:
-        """A global name for `value`, always the same one for the same object."""
+        """Make `value` available to the generated code, and return its global name. The same object
+        always gets the same name."""
         for name, known in self.names.items():
             if known is value:
                 return name
@@ -47,7 +48,8 @@ class Source:
         return name
 
     def layout(self, codes: str, method: str) -> str:
-        """A global name for `struct.Struct(codes).unpack_from` or `.pack`."""
+        """Return the global name under which the generated code calls `unpack_from` or `pack` of
+        `struct.Struct(codes)`."""
         name = f"{method}_{codes.replace('?', 'o')}"
         if name not in self.names:
             self.names[name] = getattr(struct.Struct(">" + codes), method)

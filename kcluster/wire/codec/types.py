@@ -6,7 +6,7 @@ The annotation of a field has its type in the protocol, and the versions that ha
         index: Annotated[Int32, versions("0+")] = 0
         records: Annotated[Records, versions("0+", nullable="0+")] = None
 
-For a type checker, `Int32` is an int and `String` a str. `plan.py` reads the rest of the
+For a type checker, `Int32` is an int and `String` a str. `fields.py` reads the rest of the
 annotation. The value after `=` is Kafka's default. A decoded message has this value if its version
 lacks the field, and a tagged field with this value is not sent.
 

@@ -18,7 +18,7 @@ Buffer = bytes | bytearray | memoryview
 
 
 def read_unsigned(buffer: Buffer, position: int, bits: int = 32) -> tuple[int, int]:
-    """(value below 2**bits, position after it)."""
+    """Read an unsigned varint that is below 2**bits. Return its value and the position after it."""
     first = buffer[position]
     if first < 0x80:
         return first, position + 1
@@ -39,13 +39,13 @@ def read_unsigned(buffer: Buffer, position: int, bits: int = 32) -> tuple[int, i
 
 
 def read_signed(buffer: Buffer, position: int) -> tuple[int, int]:
-    """Read a zigzag varint of 32 bits: (value, position after it)."""
+    """Read a 32-bit zigzag varint. Return its value and the position after it."""
     value, position = read_unsigned(buffer, position)
     return value >> 1 ^ -(value & 1), position
 
 
 def read_signed_long(buffer: Buffer, position: int) -> tuple[int, int]:
-    """Read a zigzag varint of 64 bits: (value, position after it)."""
+    """Read a 64-bit zigzag varint. Return its value and the position after it."""
     value, position = read_unsigned(buffer, position, 64)
     return value >> 1 ^ -(value & 1), position
 
@@ -68,12 +68,12 @@ TABLE: Final = tuple(
 
 
 def unsigned(value: int) -> bytes:
-    """Encode a number from 0 to 2**32 - 1."""
+    """Encode a number from 0 to 2**32 - 1 as a varint."""
     assert 0 <= value < 1 << 32
     return TABLE[value] if value < TABLE_SIZE else _unsigned(value)
 
 
 def signed(value: int) -> bytes:
-    """Encode a signed number of up to 64 bits, in zigzag."""
+    """Encode a signed number of up to 64 bits as a zigzag varint."""
     value = value << 1 if value >= 0 else (-value << 1) - 1
     return TABLE[value] if value < TABLE_SIZE else _unsigned(value)

@@ -14,7 +14,7 @@ Header = tuple[int, int, int, int, int, int, int, int, int, int, int, int, int]
 
 
 class Field:
-    """Positions in a `Header`."""
+    """The index of each field in the tuple that holds a record batch's header."""
 
     BASE_OFFSET: Final = 0
     LENGTH: Final = 1
@@ -32,7 +32,7 @@ class Field:
 
 
 def last_offset_of(header: Header) -> int:
-    """The offset of the last record, inclusive."""
+    """Return the offset of the last record of the batch."""
     return header[Field.BASE_OFFSET] + header[Field.LAST_OFFSET_DELTA]
 
 

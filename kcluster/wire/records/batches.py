@@ -3,7 +3,7 @@
     offset size
       0     8   base offset               } not covered by the CRC, because the
       8     4   length of what follows    } leader sets offset and epoch in place
-     12     4   partition leader epoch    } (see `patch`)
+     12     4   partition leader epoch    } (see `patch_header`)
      16     1   magic
      17     4   CRC-32C of all from 21 on
      21     2   attributes                  bits 0-2 compression, 3 LogAppendTime,
@@ -90,12 +90,13 @@ class BatchHeader(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def last_offset(self) -> int:
-        """Inclusive."""
+        """The offset of the last record of the batch."""
         return self.base_offset + self.last_offset_delta
 
     @property
     def last_sequence(self) -> int:
-        """Inclusive. After 2**31 - 1, sequence numbers continue at 0."""
+        """The sequence number of the last record, or -1 if the batch has none. After 2**31 - 1,
+        sequence numbers continue at 0."""
         if self.base_sequence < 0:
             return -1
         return (self.base_sequence + self.last_offset_delta) & 0x7FFFFFFF
@@ -145,7 +146,8 @@ def read_header(buffer: Buffer, position: int = 0) -> BatchHeader:
 
 
 def batches(buffer: Buffer, position: int = 0) -> Iterator[tuple[int, BatchHeader]]:
-    """(position, header) of each complete batch from `position` on. Ends at an incomplete one.
+    """Yield the position and the header of each complete batch from `position` on, up to the first
+    incomplete one.
 
     Raises RemoteProtocolError for a length that is too small, or another magic, since the next
     batch cannot be found then. CRCs are not checked.
@@ -166,7 +168,7 @@ def batches(buffer: Buffer, position: int = 0) -> Iterator[tuple[int, BatchHeade
 
 
 def crc_of(buffer: Buffer, position: int, size: int) -> int:
-    """The CRC-32C of a batch, computed from its bytes."""
+    """Compute the CRC-32C of a batch from its bytes."""
     crc: int = crc32.iscsi(memoryview(buffer)[position + CRC_START : position + size])
     return crc
 
@@ -184,7 +186,7 @@ def patch(
     leader_epoch: int,
     log_append_time: int | None = None,
 ) -> None:
-    """Write into a batch what the leader decides before it appends the batch.
+    """Write the base offset and the leader epoch into a batch, before the leader appends it.
 
     The CRC does not cover offset and epoch. `log_append_time` (in ms) replaces the timestamps of
     the records (KIP-32), which requires a new CRC.
@@ -290,7 +292,7 @@ class BatchBuilder:
         attributes: int = 0,
         last_offset_delta: int | None = None,
     ) -> bytearray:
-        """Encode the batch. The result is writable, for `patch`.
+        """Encode the batch. The result is writable, for `patch_header`.
 
         `attributes` has the bits other than the compression. `last_offset_delta` can be larger than
         that of the last record, as after compaction."""
@@ -380,8 +382,8 @@ def read_records(batch: Buffer, position: int = 0, limit: int | None = None) -> 
 def read_parts(
     batch: Buffer, position: int = 0, limit: int | None = None, name_errors: str = "replace"
 ) -> Iterator[list[Record]]:
-    """The records of a batch, as `read_records` returns them, in parts. For a batch that is large
-    after decompression, only one part at a time is in memory.
+    """Decode the records of a batch like `read_records`, but yield them in parts. For a batch that
+    is large after decompression, only one part at a time is in memory.
 
     `name_errors` handles header names that are not UTF-8. With "surrogateescape", `BatchBuilder`
     writes the same bytes again."""
@@ -391,7 +393,8 @@ def read_parts(
 def read_sized_parts(
     batch: Buffer, position: int = 0, limit: int | None = None, name_errors: str = "replace"
 ) -> Iterator[tuple[list[Record], int]]:
-    """The parts of `read_parts`, each with its size in bytes after decompression."""
+    """Decode the records of a batch in parts, and yield each part with its size in bytes after
+    decompression."""
     header, packed = packed_records(batch, position)
     for body, count in record_parts(packed, header.compression, header.record_count, limit):
         yield read_part(header, body, count, name_errors), len(body)
@@ -415,7 +418,7 @@ def read_part(
 def _read_all(
     header: BatchHeader, body: bytes, count: int, name_errors: str
 ) -> tuple[list[Record], int]:
-    """(records, position after them).
+    """Decode `count` records, and return them with the position after them.
 
     This is the hot path of consumers. Varints of one and two bytes are read without function calls,
     which saves a third of the time for small records.

@@ -81,7 +81,7 @@ def decompress(
     data: bytes | bytearray | memoryview, compression: Compression, limit: int
 ) -> memoryview:
     """Decompress `data` at once. Raises DecompressionError if it is damaged, and TooLargeError if
-    the result has more than `limit` bytes; use `piecewise.unpack` then."""
+    the result has more than `limit` bytes; use `piecewise.decompress_pieces` then."""
     view = memoryview(data)
     if compression == Compression.NONE:
         if len(view) > limit:

@@ -104,7 +104,7 @@ class ConsumerGroupTargetAssignmentMetadataValue(Message):
 
     assignment_epoch: Annotated[Int32, versions("0+")] = 0
     assignment_timestamp: Annotated[Int64, versions("0+", tag=0, tagged="0+")] = 0
-    """In ms since 1970."""
+    """When the target assignment was computed, in ms since 1970."""
 
 
 class ConsumerGroupTargetAssignmentMemberKey(Message):
@@ -138,7 +138,7 @@ class TopicPartitions(Struct):
     assignment_epochs: Annotated[
         list[Int32] | None, versions("0+", nullable="0+", tag=0, tagged="0+")
     ] = None
-    """For each of `partitions`: the member epoch in which it was assigned."""
+    """The member epoch in which each of `partitions` was assigned."""
 
 
 class ConsumerGroupCurrentMemberAssignmentValue(Message):
@@ -165,7 +165,7 @@ class ConsumerGroupRegularExpressionValue(Message):
     version: Annotated[Int64, versions("0+")] = 0
     """The version of the metadata from which the matching topics were computed."""
     timestamp: Annotated[Int64, versions("0+")] = 0
-    """In ms since 1970."""
+    """When the matching topics were computed, in ms since 1970."""
 
 
 Key = (

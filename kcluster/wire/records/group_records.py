@@ -53,7 +53,7 @@ class OffsetCommitValue(Message):
     leader_epoch: Annotated[Int32, versions("3+")] = -1
     metadata: Annotated[String, versions("0+")] = ""
     commit_timestamp: Annotated[Int64, versions("0+")] = 0
-    """In ms since 1970."""
+    """When the offset was committed, in ms since 1970."""
     expire_timestamp: Annotated[Int64, versions("1")] = -1
     topic_id: Annotated[Uuid, versions("4+", tag=0, tagged="4+")] = ZERO_UUID
 
@@ -70,7 +70,7 @@ class MemberMetadata(Struct):
     client_id: Annotated[String, versions("0+")] = ""
     client_host: Annotated[String, versions("0+")] = ""
     rebalance_timeout: Annotated[Int32, versions("1+")] = -1
-    """In ms, like `session_timeout`."""
+    """The member's rebalance timeout. It is in ms, like `session_timeout`."""
     session_timeout: Annotated[Int32, versions("0+")] = 0
     subscription: Annotated[Bytes, versions("0+")] = b""
     assignment: Annotated[Bytes, versions("0+")] = b""
@@ -109,7 +109,8 @@ _VALUES: Final[dict[type[Key], type[Value]]] = dict(_KINDS)
 
 
 def _prefixed(prefix: int, message: Message, version: int) -> bytes:
-    """Raises ApiError with INVALID_REQUEST for a text that a request can have, but a record not."""
+    """Encode a message after an INT16 prefix. Raise ApiError with INVALID_REQUEST for a string that
+    is allowed in a request, but too long for a record."""
     try:
         return _PREFIX.pack(prefix) + encode(message, version)
     except struct.error:
@@ -121,7 +122,8 @@ def encode_key(key: Key) -> bytes:
 
 
 def encode_value(value: Value) -> bytes:
-    """Encode a value, with the version that the module's docstring explains."""
+    """Encode a value in version 3 or the highest below it. An offset with its own expiry time is
+    encoded in version 1."""
     version = min(VALUE_VERSION, valid_versions(type(value)).high)
     if isinstance(value, OffsetCommitValue) and value.expire_timestamp >= 0:
         version = EXPIRING_VERSION
@@ -129,7 +131,8 @@ def encode_value(value: Value) -> bytes:
 
 
 def encoded(entries: Iterable[tuple[Key, Value | None]], wall_ms: int) -> list[Record]:
-    """The records of these keys and values. A value of None makes a tombstone."""
+    """Encode pairs of key and value as records of `__consumer_offsets`. A value of None makes a
+    tombstone."""
     return [
         Record(None if value is None else encode_value(value), encode_key(key), timestamp=wall_ms)
         for key, value in entries

@@ -53,13 +53,14 @@ _TWO_BYTES: Final = 1 << 14
 class LatestRecords:
     def __init__(self) -> None:
         self.committed: Latest = {}
-        """In the order of offsets, except for the records of transactions."""
+        """The last committed record of each key. They are in offset order, except for the records
+        of transactions."""
         self.open: dict[int, Latest] = {}
         """The records of transactions that have no marker yet, by producer id."""
 
     def __iter__(self) -> Iterator[tuple[bytes, bytes, int, int]]:
-        """(key, value, offset, producer id) of each record. The producer id is -1, except for those
-        of open transactions, which come last."""
+        """Yield (key, value, offset, producer id) for each record. The producer id is -1, except
+        for those of open transactions, which come last."""
         for key, (offset, value) in self.committed.items():
             yield key, value, offset, -1
         for producer_id, records in self.open.items():
@@ -98,7 +99,7 @@ class LatestRecords:
         return self.open.setdefault(producer_id, {})
 
     def _delete(self, key: bytes) -> None:
-        """A deletion also removes the key from open transactions."""
+        """Delete a key from the committed records and from all open transactions."""
         self.committed.pop(key, None)
         for records in self.open.values():
             records.pop(key, None)

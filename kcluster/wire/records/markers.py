@@ -32,7 +32,7 @@ _VALUE: Final = struct.Struct(">hi")
 
 class Marker(NamedTuple):
     is_commit: bool
-    """False for a marker that aborts."""
+    """True if the marker commits the transaction, and False if it aborts it."""
     coordinator_epoch: int
     """Leader epoch of the coordinator's partition of `__transaction_state`."""
 

@@ -91,7 +91,7 @@ def record_parts(
 
 
 def _whole_records(pieces: Iterable[Buffer], count: int) -> Iterator[tuple[bytes, int]]:
-    """Divide pieces anew, so that each part consists of whole records."""
+    """Regroup decompressed pieces, so that each part consists of whole records."""
     waiting: list[Buffer] = []
     size = needed = 0
     for piece in pieces:
@@ -114,8 +114,8 @@ def _whole_records(pieces: Iterable[Buffer], count: int) -> Iterator[tuple[bytes
 
 
 def _end_of_whole(body: bytes, count: int) -> tuple[int, int, int]:
-    """Find the whole records in `body`, at most `count`: (end of the last one, their number, size
-    that is needed for the next one)."""
+    """Find up to `count` whole records in `body`. Return the end of the last one, their number, and
+    the size that the next one needs."""
     at = found = 0
     size_of_all = len(body)
     while found < count:
@@ -315,7 +315,8 @@ def _lz4(view: memoryview) -> Iterator[Buffer]:
 
 
 def _lz4_header(view: memoryview) -> tuple[int, int, int]:
-    """Read the header of a frame: (flags, largest size of a block, position of the first block)."""
+    """Read the header of an LZ4 frame. Return its flags, the largest size of a block, and the
+    position of the first block."""
     magic, flags, sizes = struct.unpack_from("<IBB", view)
     if magic != _LZ4_MAGIC or flags & _LZ4_VERSION_MASK != _LZ4_VERSION:
         raise _damaged("it does not begin with an lz4 frame")
@@ -329,8 +330,8 @@ def _lz4_header(view: memoryview) -> tuple[int, int, int]:
 
 
 def _lz4_behind(window: bytes) -> tuple[bytes, int]:
-    """Compressed bytes to put before a block, so that its output begins with `window`; and how many
-    bytes of output they produce.
+    """Return compressed bytes to put before a block, so that its output begins with `window`, and
+    how many bytes of output they produce.
 
     They are one sequence of literals and a match, since every sequence except the last must have a
     match. The literals are the last bytes of the window, followed by all bytes before them. The

@@ -39,10 +39,10 @@ SHORT_ESCAPES: Final = dict(zip('"\\/\b\f\n\r\t', '"\\/bfnrt', strict=True))
 
 
 class Search:
-    """A record matches if each of the texts is in its key, its value, or the name or value of one
-    of its headers. Texts are compared as UTF-8. A character also matches its escapes in JSON, which
-    many producers write in its place. With `decode`, a text may also be in the decoded key or
-    value."""
+    """A search for strings in record batches. A record matches if each of the texts is in its key,
+    its value, or the name or value of one of its headers. Texts are compared as UTF-8. A character
+    also matches its escapes in JSON, which many producers write in its place. With `decode`, a text
+    may also be in the decoded key or value."""
 
     def __init__(
         self, texts: Sequence[str], *, ignores_case: bool = False, decode: Decode | None = None
@@ -58,7 +58,8 @@ class Search:
         self._texts = [_Text(text, ignores_case=ignores_case) for text in longest_first]
 
     def position_in(self, content: bytes) -> int:
-        """Where the longest of the texts that the content has begins; -1 if it has none."""
+        """Return the position in `content` of the longest search string that it contains, or -1 if
+        it contains none."""
         content = self._folded(content)
         places = (text.finder_for(content)(content, 0) for text in self._texts)
         return next((at for at in places if at >= 0), -1)
@@ -82,11 +83,13 @@ class Search:
                 yield found, len(encoded)
 
     def _folded(self, content: bytes) -> bytes:
-        """The content as the finders expect it. All bytes keep their positions."""
+        """Lowercase the ASCII letters if the search ignores case. All bytes keep their
+        positions."""
         return content.lower() if self._ignores_case else content
 
     def _candidates(self, body: bytes) -> list[bytes]:
-        """The encoded records in which the longest text begins."""
+        """Return the encoded records of `body` in which an occurrence of the longest search string
+        begins."""
         folded = self._folded(body)
         find = self._texts[0].finder_for(folded)
         kept: list[bytes] = []
@@ -187,7 +190,8 @@ def _one_of(forms: list[bytes]) -> bytes:
 
 
 def _spellings(character: str, *, ignores_case: bool) -> list[bytes]:
-    """The sequences of bytes that match a character."""
+    """Return the byte sequences that match a character: its UTF-8 form and its JSON escapes, also
+    in the other case if case is ignored."""
     forms = {character}
     if ignores_case:
         upper = character.upper()

@@ -56,7 +56,8 @@ class ShareSnapshotValue(Message):
     FLEXIBLE: ClassVar[str] = "0+"
 
     snapshot_epoch: Annotated[Int32, versions("0+")] = 0
-    """Rises with each write of a leader, and begins at 0 again after the largest value."""
+    """A counter that rises with each write of a leader, and restarts at 0 after the largest
+    value."""
     state_epoch: Annotated[Int32, versions("0+")] = 0
     """The leader epoch of the group coordinator that has last initialized this state."""
     leader_epoch: Annotated[Int32, versions("0+")] = 0
@@ -67,7 +68,8 @@ class ShareSnapshotValue(Message):
     create_timestamp: Annotated[Int64, versions("0+")] = 0
     write_timestamp: Annotated[Int64, versions("0+")] = 0
     state_batches: Annotated[list[StateBatch], versions("0+")] = []
-    """In the order of their offsets. Offsets that are not listed were never delivered."""
+    """The delivery state of ranges of records, in offset order. Offsets that are not listed were
+    never delivered."""
     decision_offset: Annotated[Int64, versions("0+", tag=100, tagged="0+")] = -1
     """The end of that group coordinator's log when it decided to initialize this state."""
     writer_epoch: Annotated[Int32, versions("0+", tag=101, tagged="0+")] = -1

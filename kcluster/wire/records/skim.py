@@ -47,8 +47,9 @@ ms since 1970; -1 for none."""
 
 
 def skim(header: Header, batch: Buffer, *, checks_fields: bool = False) -> Iterator[Skimmed]:
-    """The records of a whole batch, in order. Raises RemoteProtocolError unless their offset deltas
-    rise. `checks_fields`: also unless key, value and headers fill each record exactly."""
+    """Yield (offset delta, timestamp, whether it has a key) for each record of a batch. Raise
+    RemoteProtocolError unless the offset deltas rise, and with `checks_fields` also unless key,
+    value and headers fill each record exactly."""
     last_delta, base_timestamp = header[Field.LAST_OFFSET_DELTA], header[Field.BASE_TIMESTAMP]
     count = header[Field.RECORD_COUNT]
     size_of_all = len(batch)
@@ -134,7 +135,7 @@ def skim(header: Header, batch: Buffer, *, checks_fields: bool = False) -> Itera
 
 
 def times(header: Header, batch: Buffer) -> Iterator[tuple[int, int]]:
-    """(offset, timestamp in ms) of each record, as consumers see them."""
+    """Yield the offset and the timestamp in ms of each record of a batch, as consumers see them."""
     stamped = header[Field.MAX_TIMESTAMP] if header[Field.ATTRIBUTES] & LOG_APPEND_TIME else None
     for delta, timestamp, _ in skim(header, batch):
         yield header[Field.BASE_OFFSET] + delta, timestamp if stamped is None else stamped
@@ -179,7 +180,8 @@ def _pieces(header: Header, batch: Buffer) -> Iterator[Buffer]:
 
 
 def _next(body: bytes, start: int, pieces: Iterator[Buffer], least: int = HEAD_BYTES) -> bytes:
-    """The decompressed bytes from `start` on, a position that may be beyond the end of `body`.
+    """Return the decompressed bytes from `start` on, a position that may be beyond the end of
+    `body`.
 
     Returns at least `least` bytes, or all that are left. Raises IndexError if `start` is beyond the
     end of the batch."""

@@ -72,7 +72,7 @@ class StreamsGroupTargetAssignmentMetadataKey(Key):
 class StreamsGroupTargetAssignmentMetadataValue(Value):
     assignment_epoch: Annotated[Int32, versions("0+")] = 0
     assignment_timestamp: Annotated[Int64, versions("0+", tag=0, tagged="0+")] = 0
-    """In ms since 1970."""
+    """When the target assignment was computed, in ms since 1970."""
 
 
 class StreamsGroupTargetAssignmentMemberKey(_MemberKey):
@@ -93,7 +93,7 @@ class HeldTaskIds(TaskIds):
     assignment_epochs: Annotated[
         list[Int32] | None, versions("0+", nullable="0+", tag=0, tagged="0+")
     ] = None
-    """For each of `partitions` of active tasks: the member epoch in which it was assigned."""
+    """The member epoch in which each of `partitions` was assigned. Only active tasks have it."""
 
 
 class StreamsGroupCurrentMemberAssignmentValue(Value):

@@ -64,7 +64,8 @@ def encode_value(value: TransactionLogValue) -> bytes:
 
 
 def decode_key(data: bytes) -> str | None:
-    """The transactional id; None for a key of an unknown version. Raises CorruptLogError."""
+    """Decode a key, and return its transactional id, or None for a key of an unknown version. Raise
+    CorruptLogError if it is damaged."""
     try:
         [version] = _PREFIX.unpack_from(data)
         if version != KEY_VERSION:
@@ -75,7 +76,8 @@ def decode_key(data: bytes) -> str | None:
 
 
 def decode_value(data: bytes) -> TransactionLogValue:
-    """Raises CorruptLogError."""
+    """Decode the value of a record in `__transaction_state`. Raise CorruptLogError if it is
+    damaged."""
     try:
         [version] = _PREFIX.unpack_from(data)
         # Later versions only add tagged fields, which the decoder skips (KIP-915).

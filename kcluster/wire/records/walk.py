@@ -68,8 +68,8 @@ class Walk:
         """The only part, once it has been read."""
 
     def __iter__(self) -> Iterator[Part]:
-        """Raises RemoteProtocolError if the records are damaged, or do not agree with the header,
-        after the parts before that place."""
+        """Yield the parts of the batch. If records are damaged or do not agree with the header,
+        raise RemoteProtocolError after the parts before them."""
         if self._whole is not None:
             yield self._whole
             return
@@ -87,8 +87,8 @@ class Walk:
 
 
 def _walk(header: Header, body: bytes, count: int, before: int) -> Iterator[Walked]:
-    """The `count` records in `body`. Their offset deltas must rise, from above `before` to at most
-    that of the batch. Values and record headers are skipped.
+    """Yield the position and the key of the `count` records in `body`. Their offset deltas must
+    rise, from above `before` to at most that of the batch. Values and record headers are skipped.
 
     Varints of one and two bytes are read without function calls, which takes 0.9 us for a small
     record in place of 1.4."""
@@ -175,8 +175,8 @@ def empty_batch(
     attributes: int = 0,
     producer: tuple[int, int, int] = (-1, -1, -1),
 ) -> bytes:
-    """A batch without records, in place of deleted ones. It covers the offsets from `base_offset`
-    to `last_offset`, both inclusive. `producer` is (id, epoch, base sequence)."""
+    """Build a batch without records, in place of deleted ones. It covers the offsets from
+    `base_offset` to `last_offset`, both inclusive. `producer` is (id, epoch, base sequence)."""
     header = (
         base_offset, HEADER_BYTES - LENGTH_OVERHEAD, leader_epoch, MAGIC, 0,
         attributes & LOG_APPEND_TIME, last_offset - base_offset, NO_TIMESTAMP, max_timestamp,
@@ -211,8 +211,8 @@ def start_empty_at(batch: Buffer, offset: int) -> bytes:
 def with_records(
     header: Header, parts: Iterable[tuple[bytes, Sequence[Walked]]], horizon_ms: int | None
 ) -> bytes:
-    """A batch with only some of its records: `parts` has the decompressed bytes, and the records to
-    keep, at least one. Offsets, epoch, producer and codec stay as in `header`.
+    """Build a batch with only some of its records: `parts` has the decompressed bytes, and the
+    records to keep, at least one. Offsets, epoch, producer and codec stay as in `header`.
 
     `horizon_ms` is the time from which compaction may delete the tombstones of the batch. It is
     stored in place of the base timestamp (KIP-534), and the timestamps of the records are encoded
@@ -270,7 +270,6 @@ def _shifted(body: bytes, record: Walked, shift: int) -> bytes:
 
 
 def _sealed(header: Header, records: bytes) -> bytes:
-    """The bytes of a batch, with its CRC."""
     batch = bytearray(HEADER.pack(*header))
     batch += records
     _CRC.pack_into(batch, _CRC_AT, crc_of(batch, 0, len(batch)))

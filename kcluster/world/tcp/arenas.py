@@ -87,7 +87,7 @@ def _rounded(size: int) -> int:
 
 
 class Arenas:
-    """The current arena of a loop.
+    """The shared buffer (arena) into which all connections of an event loop currently receive.
 
     `view` is a view of all of `data`, and the next bytes are received at `end`. The receiver then
     moves `end` behind the bytes that must stay."""
@@ -103,7 +103,7 @@ class Arenas:
         self.end = 0
 
     def release(self) -> None:
-        """Note that the turn is over. The caller may still hold its events, so `make_room` checks
+        """Record that the turn is over. The caller may still hold its events, so `make_room` checks
         later whether the arena is free."""
         self._turn_over = True
 

@@ -1,4 +1,4 @@
-"""The TCP connection of one client: cuts the received bytes into requests, and sends replies.
+"""The TCP connection of one client: cuts the received bytes into requests, and sends responses.
 
 **Receiving.** Bytes are received into the loop's current arena. Complete frames are posted from
 there, without a copy. The rest moves to a buffer of the connection, which grows as bytes arrive:
@@ -66,8 +66,9 @@ class TcpConnection:
         self._stream = stream
         self._server = server
         self._buffer: bytearray | mmap.mmap | None = None
-        """Has an incomplete frame, or frames that wait until earlier requests have their responses,
-        from `_start` to `_end` (exclusive). An incomplete frame always starts at 0."""
+        """The connection's own buffer. It has an incomplete frame, or frames that wait until
+        earlier requests have their responses, from `_start` to `_end` (exclusive). An incomplete
+        frame always starts at 0."""
         self._view = memoryview(b"")
         self._start = 0
         self._end = 0
@@ -113,7 +114,7 @@ class TcpConnection:
         )
 
     def note_authenticated(self) -> None:
-        """The client has authenticated: the limits for unknown clients end."""
+        """Lift the limits for unauthenticated clients, because the client has authenticated."""
         self.request_bytes_max = self._server.request_bytes_max
         self._server.silent.pop(self.id, None)
 
@@ -141,8 +142,8 @@ class TcpConnection:
     # --- in -------------------------------------------------------------------------------
 
     def look(self) -> None:
-        """Start reading if it is allowed. When it is not, that is mostly over by the end of the
-        turn. So reading is stopped only when bytes arrive in the meantime (`_readable`)."""
+        """Start reading if it is allowed. A reason not to read has usually gone by the end of the
+        turn. So reading is stopped only when bytes arrive in the meantime (`_on_readable`)."""
         if not self._stream.is_reading and self._may_read:
             self._stream.start_reading(self._readable)
 
@@ -351,7 +352,7 @@ class TcpConnection:
             self._start = self._end = 0
 
     def handled(self) -> None:
-        """Note that the broker has handled all posted requests. Requests that are still open no
+        """Record that the broker has handled all posted requests. Requests that are still open no
         longer need their frames."""
         waiting = len(self.in_flight)
         if waiting:
@@ -361,7 +362,7 @@ class TcpConnection:
     # --- out ------------------------------------------------------------------------------
 
     def respond(self, parts: list[Part]) -> None:
-        """Queue the reply to the oldest open request. `flush` sends it."""
+        """Queue the response to the oldest open request. `flush` sends it."""
         if self.in_flight:
             self._server.queued_bytes -= self.in_flight.popleft()
             api, begun_ns = self._begun.popleft()
@@ -388,7 +389,7 @@ class TcpConnection:
 
     def flush(self) -> None:
         if self._stream.is_writing or self.is_closed:
-            # `_writable` sends the rest.
+            # `_on_writable` sends the rest.
             if self.out_bytes > LIMITS.reply_queue_bytes:
                 self.close()
             return
@@ -440,7 +441,7 @@ class TcpConnection:
     # --- the end --------------------------------------------------------------------------
 
     def close_when_sent(self) -> None:
-        """Read no more requests, and close the connection when all replies are sent."""
+        """Read no more requests, and close the connection when all responses are sent."""
         self.is_closing = True
         if self._out and not self.is_closed:
             self._stream.stop_reading()

@@ -1,4 +1,5 @@
-"""A TCP connection on which requests and responses are lost or late, or which ends in between.
+"""A TCP connection on which requests and responses are lost or late, or which closes in the middle
+of one.
 
 It passes on the bytes of another stream. Its user notices only that it has to wait. TCP delivers
 all bytes in order, or none. So after a request or a response was dropped, the connection transfers
@@ -40,7 +41,7 @@ def with_faults(stream: Stream, faults: Sequence[ClientFault], loop: Loop) -> St
 
 
 class _Way:
-    """One direction of a connection."""
+    """The faults and delays of one direction of a connection: requests or responses."""
 
     def __init__(self) -> None:
         self.faults: Sequence[ClientFault] = ()
@@ -56,7 +57,8 @@ class _Way:
         self.is_stuck = any(fault.drop for fault in faults) and self.is_stuck
 
     def begin(self, now: float, chance: Random) -> bool:
-        """A request or a response begins. False when the connection has to be closed in it."""
+        """Apply the faults to a request or response that begins now. Returns False when the
+        connection has to be closed in the middle of it."""
         self.due = now
         for fault in self.faults:
             if fault.share < 1 and chance.random() >= fault.share:
@@ -68,7 +70,7 @@ class _Way:
         return True
 
     def wait_s(self, now: float) -> float:
-        """For how long nothing passes."""
+        """Return for how many seconds no bytes may pass."""
         return max(self.free_at, self.due or 0.0) - now
 
     def room(self) -> int:
@@ -93,7 +95,7 @@ class FaultyStream:
     )  # fmt: skip
 
     def __init__(self, inner: Stream, faults: Sequence[ClientFault], loop: Loop) -> None:
-        """`inner` must not be used by others any more."""
+        """Wrap the stream `inner`, which nobody else may use afterwards."""
         self.inner = inner
         self.turn_bytes = inner.turn_bytes
         self._loop = loop
@@ -106,7 +108,7 @@ class FaultyStream:
         self.change(faults)
 
     def change(self, faults: Sequence[ClientFault]) -> None:
-        """Replace the faults. What waits because of one that remains goes on waiting."""
+        """Replace the faults. Bytes that a remaining fault holds back keep waiting."""
         self._in.change([fault for fault in faults if fault.has_requests])
         self._out.change([fault for fault in faults if fault.has_responses])
         if self.is_reading:
@@ -123,7 +125,8 @@ class FaultyStream:
         self.inner.start_reading(self._arrived)
 
     def _arrived(self) -> None:
-        """Something can be received. Wait without the loop's signal until it may pass."""
+        """Report that bytes can be received. While a fault holds them back, stop watching the
+        socket and wait."""
         way, now = self._in, self._loop.time()
         if way.due is None:
             way.begin(now, self._chance)
@@ -190,7 +193,8 @@ class FaultyStream:
         self.inner.stop_writing()
 
     def _begin_to_send(self, parts: Parts) -> int:
-        """How many bytes may be sent now; 0 for no limit."""
+        """Apply the faults before a send, and return how many bytes may be sent now; 0 for no
+        limit."""
         way, now = self._out, self._loop.time()
         if way.due is None and not way.begin(now, self._chance):
             self._send_half(parts)

@@ -42,14 +42,14 @@ CLIENT_AUTH: Final = {
     "requested": ssl.CERT_OPTIONAL,
     "required": ssl.CERT_REQUIRED,
 }
-"""By the values of Kafka's `ssl.client.auth`."""
+"""The verify modes of `ssl`, by the values of Kafka's `ssl.client.auth`."""
 
 
 class Certificates:
     """The TLS settings of a broker, with its current certificate."""
 
     def __init__(self, directory: Path, client_auth: str = "none") -> None:
-        """Raises OSError when there is no valid certificate."""
+        """Load broker.pem from `directory`. Raises OSError when there is no valid certificate."""
         self._directory = directory
         self._path = str(directory / "broker.pem")
         self._client_auth = CLIENT_AUTH[client_auth]
@@ -57,7 +57,8 @@ class Certificates:
         self._context = self._load()
 
     def context(self) -> ssl.SSLContext:
-        """The settings for a new connection."""
+        """Return the SSL context for a new connection, and reload the certificate if its file has
+        changed."""
         try:
             version = self._file_version()
             if version != self._version:
@@ -73,8 +74,8 @@ class Certificates:
         return status.st_ino, status.st_mtime_ns
 
     def _load(self) -> ssl.SSLContext:
-        """A new context, because sessions of the old one would continue without a look at the new
-        certificate."""
+        """Create a new SSL context from the certificate files. The old one is not reused, because
+        its sessions would continue without a check of the new certificate."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         key = self._directory / "broker.key"
         context.load_cert_chain(self._path, key if key.exists() else None)
@@ -103,7 +104,7 @@ class Handshake(msgspec.Struct, eq=False):
 
 
 class Handshakes(msgspec.Struct, eq=False):
-    """All handshakes of a broker that are under way."""
+    """Runs the TLS handshakes of a broker's new connections."""
 
     _certificates: Certificates
     _loop: Loop
@@ -117,11 +118,11 @@ class Handshakes(msgspec.Struct, eq=False):
         default_factory=lambda: memoryview(bytearray(RECEIVED_BYTES))
     )
     _all: dict[int, Handshake] = {}
-    """By file descriptor, the oldest first."""
+    """All unfinished handshakes by file descriptor, the oldest first."""
     _begun: dict[int, Handshake] = {}
-    """Those that have memory for their handshake, the oldest first."""
+    """The handshakes that have memory for their handshake, the oldest first."""
     _queue: deque[Handshake] = msgspec.field(default_factory=deque)
-    """Those whose clients have sent something, or have closed their connection."""
+    """The handshakes whose clients have sent something, or have closed their connection."""
     _is_busy: bool = False
     """Whether the thread has work, or the loop will call `_begin_step`."""
     _work: SimpleQueue[Handshake | None] = msgspec.field(default_factory=SimpleQueue)
@@ -162,7 +163,7 @@ class Handshakes(msgspec.Struct, eq=False):
             self._schedule_step()
 
     def _step(self, handshake: Handshake) -> None:
-        """Handle what the client has sent."""
+        """Read what the client has sent, and pass the handshake to the thread for its next step."""
         try:
             size = handshake.sock.recv_into(self._received[:RECORD_BYTES])
         except BlockingIOError:
@@ -185,8 +186,8 @@ class Handshakes(msgspec.Struct, eq=False):
         self._work.put(handshake)
 
     def _run(self) -> None:
-        """The thread. It uses nothing but the `SSLObject` of a handshake, which nobody else uses at
-        that time."""
+        """Run handshake steps in the thread. It uses nothing but the `SSLObject` of a handshake,
+        which nobody else uses at that time."""
         while (handshake := self._work.get()) is not None:
             assert handshake.tls is not None
             problem = None
@@ -227,8 +228,8 @@ class Handshakes(msgspec.Struct, eq=False):
         )
 
     def _send(self, handshake: Handshake) -> bool:
-        """Send our part of the handshake. Ends it when the socket does not take that, because a new
-        socket has room for these few KiB."""
+        """Send our part of the handshake. Aborts it when the socket does not take that, because a
+        new socket has room for these few KiB."""
         data = handshake.outgoing.read()
         try:
             if not data or handshake.sock.send(data) == len(data):
@@ -299,7 +300,7 @@ _CAUSES: Final = {
     "ssl.client.auth=required",
     "UNSUPPORTED_PROTOCOL": "it offers only versions of TLS before 1.2",
 }
-"""By the names that OpenSSL has for errors."""
+"""The explanations of failed handshakes, by the names that OpenSSL has for errors."""
 
 
 def cause_of(error: ssl.SSLError) -> str:

@@ -148,7 +148,7 @@ class KafkaServer:
         """The configured addresses that this machine does not have."""
 
     def encrypt(self, certificates: Certificates, user_of: Callable[[bytes], str]) -> None:
-        """Use TLS for all connections. See `Handshakes` for `user_of`."""
+        """Use TLS for all connections. See `HandshakeRunner` for `user_of`."""
         from kcluster.world.tcp.handshakes import Handshakes  # noqa: PLC0415 - imports ssl
 
         self._handshakes = Handshakes(certificates, self.loop, self._open, self.failed, user_of)
@@ -160,8 +160,8 @@ class KafkaServer:
     # --- World ----------------------------------------------------------------------------
 
     def reply(self, replies: Sequence[Reply], closes: Sequence[int]) -> None:
-        """Send replies, then close the connections in `closes`. Each reply responds to the oldest
-        open request of its connection."""
+        """Send responses, then close the connections in `closes`. Each response belongs to the
+        oldest open request of its connection."""
         touched: dict[int, TcpConnection] = {}
         for reply in replies:
             connection = self.connections.get(reply.connection)
@@ -184,7 +184,7 @@ class KafkaServer:
             self._make_way()
 
     def release(self) -> None:
-        """The broker has handled all posted requests. Their frames are no longer needed. Called
+        """Free the frames of all posted requests, which the broker has now handled. Called
         after a turn if there are `unhandled` ones."""
         self.arenas.release()
         for connection in self.unhandled.values():
@@ -298,7 +298,7 @@ class KafkaServer:
             connection.set_faults(self._faults)
 
     def failed(self, origin: Origin, cause: str) -> None:
-        """A connection cannot be used, for a reason that its user may want to know."""
+        """Tell the broker why a connection cannot be used, because its user may want to know."""
         self.post(ConnectionFailed(origin.client, cause))
 
     def _refuse(self) -> None:
@@ -311,7 +311,8 @@ class KafkaServer:
             self._sweep_handle = self.loop.call_later(SWEEP_S, self._sweep)
 
     def _sweep(self) -> None:
-        """Close what has expired, once a second while there is any connection."""
+        """Close expired connections and handshakes. Runs once a second while there is any
+        connection."""
         self._sweep_handle = None
         now = self.loop.time()
         for connection in list(self.connections.values()):

@@ -1,4 +1,4 @@
-"""Measures how long requests take, for each API: from a frame's last byte to its reply, with the
+"""Measures how long requests take, for each API: from a frame's last byte to its response, with the
 time that a request waits for records or replicas."""
 
 from __future__ import annotations

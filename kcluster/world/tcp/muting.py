@@ -16,7 +16,7 @@ KEEPS_WITHIN_S = 10
 
 
 class Muting:
-    """Whether one connection is muted."""
+    """Tracks whether a connection is muted because its client is over a quota, and until when."""
 
     __slots__ = ("_is_on", "_loop", "_over", "_until")
 

@@ -38,7 +38,7 @@ class ReadingRounds:
 
     def enqueue(self, read: Callable[[], None]) -> None:
         """Add a connection to the queue. `read` is called when it is its turn, and must report with
-        `spend` how many bytes it has read."""
+        `count_read_bytes` how many bytes it has read."""
         self._queue.append(read)
         self._arm()
 

@@ -52,7 +52,8 @@ Parts = deque[Buffer | FileRange]
 
 
 class Stream(Protocol):
-    """See the rules at the top of this file. `SocketStream` says what each method does."""
+    """The non-blocking bytes of one client connection. The module's docstring has the rules, and
+    `SocketStream` says what each method does."""
 
     is_reading: bool
     is_writing: bool

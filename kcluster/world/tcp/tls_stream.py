@@ -53,7 +53,8 @@ class TlsStream(WatchedSocket):
     )  # fmt: skip
 
     turn_bytes = 512 << 10
-    """It takes about 1 ms to encrypt them."""
+    """How many bytes may be sent before other connections get their turn. It takes about 1 ms to
+    encrypt them."""
 
     def __init__(
         self,
@@ -134,7 +135,8 @@ class TlsStream(WatchedSocket):
         return size
 
     def _call_again(self) -> None:
-        """The socket does not signal what was received from it already."""
+        """Schedule the reader's callback for bytes that were already received from the socket,
+        because the socket does not signal these."""
         if self.is_reading and not self._is_armed:
             self._is_armed = True
             self._loop.call_soon(self._read_on)

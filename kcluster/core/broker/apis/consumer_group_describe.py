@@ -99,7 +99,8 @@ def _describe(group: ConsumerGroup, assignor: str, image: ClusterImage) -> Descr
 
 
 def named_assignment(parts: Iterable[Part], image: ClusterImage) -> Assignment:
-    """Partitions by topic, without topics that have been deleted."""
+    """Group the partitions of an assignment by topic and add the topic names. Deleted topics are
+    left out."""
     return Assignment(
         [
             TopicPartitions(topic, image.topic_names[topic], indexes)

@@ -1,4 +1,4 @@
-"""DeleteShareGroupOffsets (key 92): delete what a share group without members knows of topics.
+"""DeleteShareGroupOffsets (key 92): delete an empty share group's offsets for some topics.
 
 Version 0. The group then reads such a topic like a new one. The response is sent when the states
 are deleted: see `core/coordinators/groups/share/offsets.py`.

@@ -62,7 +62,7 @@ class Described(NamedTuple):
 
     definition: Definition
     synonyms: list[Synonym]
-    """The one that takes effect is first."""
+    """All levels at which a value is set. The one that takes effect is first."""
     value: str | None
     is_read_only: bool = False
 
@@ -202,8 +202,8 @@ def _of_broker(broker: BrokerContext) -> Iterator[Described]:
 
 
 def _layers(broker: BrokerContext) -> tuple[tuple[Mapping[str, str], int], ...]:
-    """(settings, source) for each level at which this broker's settings can be set. A value in an
-    earlier level takes precedence."""
+    """Return (settings, source) for each level at which this broker's settings can be set. A value
+    in an earlier level takes precedence."""
     state = broker.state
     identity = {name: value for name, value in state.settings.identity.items() if value}
     return (
@@ -225,7 +225,7 @@ def broker_synonyms(broker: BrokerContext, name: str) -> list[Synonym]:
     """All levels at which a value for this setting of the broker is set; the first takes effect.
 
     A setting may have several names, such as `log.retention.ms` and `log.retention.hours`. As in
-    Kafka, entries with another name are left out when they stand before the first one with `name`.
+    Kafka, entries with another name are left out when they come before the first one with `name`.
     """
     names = synonyms_of(name)
     synonyms = [
@@ -245,8 +245,8 @@ def broker_synonyms(broker: BrokerContext, name: str) -> list[Synonym]:
 
 
 def _shown(definition: Definition, text: str) -> str:
-    """The value in Kafka's notation. A value that is no longer valid, because an older version of
-    kcluster accepted it, is returned unchanged."""
+    """Return the value in Kafka's notation. A value that is no longer valid, because an older
+    version of kcluster accepted it, is returned unchanged."""
     try:
         return definition.parse(text)
     except ApiError:
@@ -272,7 +272,8 @@ def _described(request: DescribeConfigsRequest, entry: Described) -> DescribeCon
 
 
 def _documentation(definition: Definition) -> str:
-    """What a setting means, or else its name, and then what kcluster does not do with it."""
+    """Return the documentation of a setting, with a note if it has no effect in kcluster or cannot
+    be changed."""
     subject = definition.doc or f"{definition.name} is a setting of Apache Kafka."
     if definition.no_effect:
         return f"{subject} Without effect: {definition.no_effect}"

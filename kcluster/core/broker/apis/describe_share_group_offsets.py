@@ -5,7 +5,7 @@ watermark, without those that are acknowledged or archived. The group coordinato
 from the share coordinators, and the high watermarks from the leaders of the partitions.
 
 A partition without a start offset has -1 in all fields. The lag is also -1 when the leader does not
-response.
+respond.
 """
 
 from __future__ import annotations
@@ -126,7 +126,7 @@ def _ask_for_ends(
     turn: Turn,
     done: Callable[[Turn, dict[TopicPartition, int]], None],
 ) -> None:
-    """Ask the leaders for the high watermarks. `done` gets those that they have told."""
+    """Ask the leaders for the high watermarks. `done` gets those that the leaders have returned."""
     by_leader: dict[int, dict[str, list[ListOffsetsPartition]]] = {}
     for name, index in partitions:
         leader, _ = leadership.current(broker.state, broker.peers, name, index)

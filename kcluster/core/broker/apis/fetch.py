@@ -27,9 +27,9 @@ API. So a client that sends one reads as a consumer does, and its position never
 a follower (CVE-2018-1288).
 
 From version 7 on, a client may open a fetch session (KIP-227, `fetch_sessions.py`). Its later
-requests name only the partitions that it has changed, and the responses have only those with news.
-A session keeps the name of a topic id. So after the topic is deleted, its partitions get
-UNKNOWN_TOPIC_OR_PARTITION, and INCONSISTENT_TOPIC_ID once there is a new topic of that name.
+requests name only the partitions that it has changed, and the responses have only those that have
+something new. A session keeps the name of a topic id. So after the topic is deleted, its partitions
+get UNKNOWN_TOPIC_OR_PARTITION, and INCONSISTENT_TOPIC_ID once there is a new topic of that name.
 """
 
 from __future__ import annotations
@@ -111,7 +111,8 @@ class DelayedFetch(Waiter):
         _drop_repetitions(request)
 
     def _take_over(self, session: FetchSession) -> None:
-        """Become the fetch of a session, which has taken the partitions of the request."""
+        """Make this the current fetch of the session, which already holds the partitions of the
+        request."""
         self.request.topics = []
         if self.request.is_incremental:
             self.call.session_id = session.id
@@ -124,8 +125,9 @@ class DelayedFetch(Waiter):
         session.fetch = self
 
     def leaders_at_end(self) -> list[LeaderState]:
-        """The leaders of all partitions, if this broker leads them and the client has all their
-        records. So there is nothing to read yet. Empty when only a `Reading` can tell."""
+        """Return the leader states of all requested partitions if this broker leads them and the
+        client has all their records, so that there is nothing to read yet. Otherwise return an
+        empty list: a `FetchAttempt` has to decide."""
         replicas = self.broker.state.replicas
         is_committed = self.request.isolation_level == READ_COMMITTED
         found: list[LeaderState] = []
@@ -258,7 +260,8 @@ class Reading:
         return self.has_news or self.size >= self._fetch.request.min_bytes
 
     def sent(self) -> None:
-        """Call this when the response is sent: it counts the bytes, and tells the session."""
+        """Count the bytes of the response and update the fetch session. Call this when the response
+        is sent."""
         for topic, size in self._found:
             self._broker.traffic.read(topic, size)
         for cached, part in self._included:
@@ -266,7 +269,8 @@ class Reading:
             cached.sent(reported, rotates=bool(part.records) and self._fetch.request.is_incremental)
 
     def _read_session(self, session: FetchSession, moved: set[int]) -> None:
-        """Read the partitions of a session that are not idle, and respond for those with news."""
+        """Read the partitions of a session that are not idle, and add those that have something new
+        to the response."""
         self.response.session_id = session.id
         is_replaced = session.fetch is not self._fetch
         self.has_news = is_replaced or session.is_closed
@@ -321,8 +325,8 @@ class Reading:
         return part
 
     def _check_cached(self, name: str, topic_id: bytes, partition: int) -> None:
-        """Raise the errors that only a partition of a session gets here. That of a fault is among
-        them, because the session has to know which partitions have failed."""
+        """Raise the errors that only a partition of a session gets here. Errors from injected
+        faults are among them, because the session has to know which partitions have failed."""
         faulty = self._fetch.call.faulty_response
         if faulty is not None and faulty.error_for(name, partition):
             raise ApiError(ErrorCode(faulty.error_for(name, partition)))

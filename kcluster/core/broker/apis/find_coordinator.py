@@ -100,7 +100,8 @@ def _missing(key: str, code: ErrorCode, message: str) -> Coordinator:
 
 
 def _leader(broker: BrokerContext, topic: CoordinatorTopic[Any], key: str) -> int:
-    """The leader of the key's partition; NO_LEADER also when its process is known to have ended."""
+    """The leader of the key's partition; NO_LEADER also when its process is known to have
+    exited."""
     partition = topic.partition_of(key)
     if partition is None:
         return NO_LEADER

@@ -107,7 +107,8 @@ def _partition(
 def _look_up(
     broker: BrokerContext, name: str, wanted: ListOffsetsPartition, isolation: int
 ) -> tuple[int, int, int]:
-    """(offset, timestamp, leader epoch). The timestamp is -1 for the first and the last offset."""
+    """Return the (offset, timestamp, leader epoch) that the request asks for in one partition. The
+    timestamp is -1 for the first and the last offset."""
     replica, leader = leadership.lead(
         broker.state, name, wanted.partition_index, wanted.current_leader_epoch
     )

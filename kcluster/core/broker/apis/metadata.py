@@ -129,7 +129,7 @@ def _asks_all(version: int, request: MetadataRequest) -> bool:
 
 
 def _asked_names(request: MetadataRequest) -> list[str]:
-    """Without repetitions, in the order of the request."""
+    """Return the requested topic names without duplicates, in the order of the request."""
     return list(
         dict.fromkeys(topic.name for topic in request.topics or () if topic.name is not None)
     )
@@ -237,7 +237,7 @@ def _doubtful_leaders(broker: BrokerContext, version: int, request: MetadataRequ
     """Other brokers that lead partitions of the requested topics, and may have failed.
 
     Clients request all topics regularly, not only when they have lost a leader. So for such a
-    request only those brokers are returned whose processes are known to have ended."""
+    request only those brokers are returned whose processes are known to have exited."""
     if _asks_all(version, request) and not broker.peers.has_dead():
         return set()
     leaders = {

@@ -148,7 +148,7 @@ def _partition(
 
 
 def _only_group(request: OffsetFetchRequest) -> OffsetFetchRequestGroup:
-    """The group of a request, as later versions have it."""
+    """Convert the single group of an old request to the form that versions 8 and later use."""
     if request.topics is None:
         return OffsetFetchRequestGroup(group_id=request.group_id, topics=None)
     topics = [

@@ -114,7 +114,8 @@ def handle(
     turn: Turn,
     unverified: Mapping[TopicPartition, ApiError] | None = None,
 ) -> ProduceResponse | None:
-    """`unverified` has the errors of partitions that are not in the transaction. It is None until
+    """Append the batches of a Produce request, and respond as its `acks` demands. `unverified` has
+    the errors of partitions that are not in the transaction. It is None until
     `transactional_produce.py` has looked at the request."""
     acks = request.acks
     version = call.header.api_version

@@ -91,7 +91,8 @@ def _check(request: ShareFetchRequest, *, has_acknowledgements: bool) -> None:
 def _response(
     broker: BrokerContext, call: Call, session: Session, outcome: ShareFetchResult, *, is_full: bool
 ) -> ShareFetchResponse:
-    """Only the first response of a session has the partitions for which there is nothing to say."""
+    """Build the ShareFetch response. Only the first response of a session (`is_full`) also lists
+    the partitions without records, errors or acknowledgements."""
     deliveries, errors, acknowledged = outcome
     responses: PartitionResponses[PartitionData] = PartitionResponses(broker.state, broker.peers)
     for part in {**deliveries, **errors, **acknowledged, **(session.partitions if is_full else {})}:

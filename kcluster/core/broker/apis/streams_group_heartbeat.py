@@ -126,7 +126,8 @@ def _denied(
 
 
 def _create_topics(broker: BrokerContext, call: Call, group: StreamsGroup, turn: Turn) -> str:
-    """Have the missing internal topics created. Returns what has prevented that so far."""
+    """Ask the controller to create the missing internal topics. Return the reason why that has
+    failed so far, or an empty string."""
 
     def created(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:
         failures = [

@@ -1,8 +1,8 @@
 """Refuses what ACLs do not allow. This is the one place that enforces the table in `needs.py`.
 
-    request -> begin -> a name without the permission: refused, no handler sees the request
+    request -> authorize -> a name without the permission: refused, no handler sees the request
                      -> a list: things without the permission are taken out of it
-                     `-> handler -> response -> Restriction: adds the errors for what was
+                     `-> handler -> response -> ResponseFilter: adds the errors for what was
                                                 taken out, and leaves out what is hidden
 
 ACLs do not apply to the owner of the cluster, who connects over ZeroMQ.
@@ -88,8 +88,8 @@ class Authorization:
         )
 
     def begin(self, call: Call, request: Message, turn: Turn) -> Message | None:
-        """Refuse what the client may not do. Returns what the handler gets, or None when the
-        request gets a response."""
+        """Check a request against the ACLs. Return the request without its denied parts, for the
+        handler, or None if it has already been answered here."""
         connection, header = call.connection, call.header
         if self._authorizer.is_super_user(connection.user):
             return request
@@ -138,14 +138,15 @@ class Authorization:
         return rest
 
     def sees(self, connection: Connection) -> Callable[[str], bool] | None:
-        """Whether a client may describe the topic with this name. None if it may describe all."""
+        """Return a function that tells whether the client may describe a topic with a given name,
+        or None if it may describe all topics."""
         if connection.number < 0 or self._authorizer.is_super_user(connection.user):
             return None
         return functools.partial(self._client(connection).may, Operation.DESCRIBE, Resource.TOPIC)
 
     def may(self, call: Call, turn: Turn, need: Need = READS_SHARED) -> Callable[[str], bool]:
-        """Whether a client has a permission for the topic with this name, at the time at which the
-        returned function is called."""
+        """Return a function that tells whether the client has the permission `need` for a topic
+        with a given name. It checks the ACLs each time it is called, and reports denials."""
         connection = call.connection
         if connection.number < 0 or self._authorizer.is_super_user(connection.user):
             return lambda _: True
@@ -173,19 +174,19 @@ class Authorization:
 
 
 class DeniedParts:
-    """The responses for those things in a request that the handler does not get."""
+    """The error responses for the denied items of a request, which the handler does not get."""
 
     def __init__(self) -> None:
         self.responses: list[tuple[Need, Any]] = []
-        """Each with the permission that is missing."""
+        """Pairs of the missing permission and the error response that it caused."""
         self.is_everything = False
         self._places: dict[str | bytes, int] = {}
 
     def add(
         self, request: Message, need: Need, denied: Message, rest: Message, version: int
     ) -> None:
-        """`denied` is the request with the things for which the permission is missing, and `rest`
-        is the one with the others."""
+        """Build the error response for one missing permission. `denied` is the request with the
+        items for which the permission is missing, and `rest` is the one with the others."""
         self._places = self._places or places_in(request)
         api_key = request.KEY
         response: Any = refusal(api_key, denied, need.error, need.message, version)
@@ -197,8 +198,8 @@ class DeniedParts:
         self.is_everything = need.is_joint or not getattr(rest, need.field.partition(".")[0])
 
     def joined(self, response: Message | None = None) -> Message:
-        """All responses, or the response to the rest of the request together with them. If that has
-        failed as a whole, it stays as it is."""
+        """Merge the error responses into one, together with the handler's `response` if there is
+        one. If that response has failed as a whole, it is returned unchanged."""
         responses = self.responses
         if getattr(response, "error_code", 0):
             responses = []
@@ -214,7 +215,8 @@ class DeniedParts:
 
 
 class Restriction:
-    """What becomes of the response to a request that was not refused as a whole."""
+    """Applies the ACLs to the response of a request that was not refused as a whole. It removes
+    what the client may not see, and adds the errors for the denied items."""
 
     def __init__(self, client: ClientAuthorization, needs: Needs, refused: DeniedParts) -> None:
         self._client = client
@@ -231,7 +233,8 @@ class Restriction:
         return self._refused.joined(response)
 
     def _seen(self, need: Need, response: Message) -> Message:
-        """The response without the things in one list that the client may not see."""
+        """Return the response with one of its lists filtered: items that the client may not see are
+        removed or get an error."""
         name = need.field.partition(".")[0]
         lacks = functools.partial(self._client.lacks, need, None)
         if need.is_joint:
@@ -250,7 +253,7 @@ class Restriction:
         return split(response, need.field, lacks)[1]
 
     def _whole(self, need: Need, thing: Any) -> Any:
-        """The thing, or an error in its place if the client may not see everything in it."""
+        """Return the item, or an error in its place if the client may not see everything in it."""
         if thing.error_code or not self._client.lacks_within(need, thing):
             return thing
         return type(thing)(
@@ -258,8 +261,8 @@ class Restriction:
         )
 
     def _without_configs(self, topic: CreatableTopicResult) -> CreatableTopicResult:
-        """The result of a creation. It has the settings of the topic only if the client may see
-        them (KIP-525)."""
+        """Remove the settings of a new topic from its CreateTopics result, unless the client may
+        describe them (KIP-525)."""
         if topic.error_code or self._client.may(
             Operation.DESCRIBE_CONFIGS, Resource.TOPIC, topic.name
         ):
@@ -275,7 +278,8 @@ class Restriction:
         )
 
     def _put_operations(self, response: Message) -> None:
-        """Say what the client may do, where a handler has said what can be done."""
+        """Replace the authorized operations that a handler has put into the response with those
+        that this client is allowed."""
         for within, name in _operation_fields(type(response)):
             if not within:
                 self._put(response, name, CLUSTER_NAME)
@@ -291,7 +295,8 @@ class Restriction:
 
 
 def _join_within(response: Message, result: Message, name: str, inner: str) -> None:
-    """Add what was refused within each thing of a list, such as topics of a group."""
+    """Add the errors for denied nested items, such as the topics of a group, to each item of a list
+    in the response."""
     refused = {name_of(thing): getattr(thing, inner) for thing in getattr(result, name)}
     things = []
     for thing in getattr(response, name):
@@ -340,8 +345,9 @@ def _field_of(request: type[Message], path: str) -> Field | None:
 
 @functools.cache
 def _operation_fields(response: type[Message]) -> list[tuple[str, str]]:
-    """The fields that say what the client may do, each with the list whose elements have it. The
-    list is empty for a field of the response itself."""
+    """Return the authorized-operations fields of a response class, as (name of the list whose
+    elements have the field, name of the field). The first is empty for a field of the response
+    itself."""
     found = [("", name) for name in response.__struct_fields__ if name in _OPERATIONS]
     for field in fields_of(response):
         if field.is_array and isinstance(field.type, type):

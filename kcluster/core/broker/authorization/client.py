@@ -1,4 +1,4 @@
-"""What one client may do, and with which things of a request."""
+"""Checks the ACL permissions of one client, for a resource or for the items of a request."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ class ClientAuthorization:
         return self._authorizer.allows(acls, self._client, operation, resource, name)
 
     def has(self, need: Need, name: str) -> bool:
-        """Whether the client has a permission that is about the thing with this name. The name does
-        not matter if the permission is about the cluster, or about any one thing."""
+        """Whether the client has the permission `need` for the resource with this name. The name
+        does not matter if the permission is for the cluster, or for any resource of its type."""
         if need.instead is not None and self.may(need.instead, Resource.CLUSTER, CLUSTER_NAME):
             return True
         if need.resource == Resource.CLUSTER:
@@ -60,7 +60,7 @@ class ClientAuthorization:
         refusals.denial(self._client.user, operation.name, resource.name, name, cause, turn)
 
     def lacks(self, need: Need, request: Message | None, thing: Any) -> bool:
-        """Whether the client lacks a permission that it needs for one thing in a list of the
+        """Whether the client lacks a permission that it needs for one item in a list of the
         request. `request` is None for a list in a response."""
         kind = getattr(thing, "resource_type", None)
         if kind is not None and _CONFIG_TYPES.get(kind, Resource.CLUSTER) != need.resource:
@@ -78,7 +78,7 @@ class ClientAuthorization:
         return not self.has(need, name)
 
     def lacks_within(self, need: Need, thing: Struct) -> bool:
-        """Whether something in the thing names a topic for which the client lacks the
+        """Whether the item names, at any depth, a topic for which the client lacks the
         permission."""
         return any(not self.has(need, name) for name in _topics_within(thing))
 
@@ -89,7 +89,8 @@ class ClientAuthorization:
         return sum(1 << each for each in OPERATIONS[resource] if self.may(each, resource, name))
 
     def name_of(self, thing: Any) -> str | None:
-        """None for a topic id that no topic has."""
+        """Return the name of the resource that an item refers to. A topic id is resolved to its
+        name, or to None if no topic has it."""
         name = name_of(thing)
         if name:
             return name
@@ -97,7 +98,8 @@ class ClientAuthorization:
         return self._state.image.topic_names.get(topic_id) if topic_id != ZERO_TOPIC_ID else name
 
     def put_name(self, thing: Any) -> None:
-        """Name a topic that a request means by its id, if the client may describe it."""
+        """Fill in the name of a topic that the request gives only by id, if the client may describe
+        it."""
         name = self.name_of(thing)
         if getattr(thing, "name", "") is None and name:
             thing.name = name if self.may(Operation.DESCRIBE, Resource.TOPIC, name) else None

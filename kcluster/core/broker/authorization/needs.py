@@ -48,8 +48,8 @@ _MESSAGES: Final = {
 
 
 class Need(msgspec.Struct, frozen=True):
-    """One permission. It is only needed in versions of the request that have its field, and for
-    things of its type if the request says of which type they are."""
+    """One permission that a request requires. It applies only to versions of the request that have
+    its field and, if the request gives resource types, only to items of its resource type."""
 
     operation: Operation
     resource: Resource
@@ -58,9 +58,9 @@ class Need(msgspec.Struct, frozen=True):
     another one is written as `groups.topics`. Without a field, the permission is about the cluster,
     or about any one resource of the type."""
     instead: Operation | None = None
-    """An operation on the cluster. Who may do that does not need this permission."""
+    """An operation on the cluster. A client that may perform it does not need this permission."""
     is_joint: bool = False
-    """If one thing in the list lacks the permission, the others are refused with it."""
+    """If one item in the list lacks the permission, the others are refused with it."""
     only_new: bool = False
     """The permission is only needed for topics that the request would create."""
     only_unknown: bool = False
@@ -70,14 +70,14 @@ class Need(msgspec.Struct, frozen=True):
     """This is about names that no topic has. A client that lacks the permission, but may describe
     the topic, is told that it is missing."""
     is_refused: bool = False
-    """Things in a list of the response that lack the permission get an error, and are not left
+    """Items in a list of the response that lack the permission get an error, and are not left
     out."""
     without: str = ""
     """The permission is only needed if this field is null."""
 
     @property
     def error(self) -> ErrorCode:
-        """The error for a thing, or for a whole request, without the permission."""
+        """The error for an item, or for a whole request, that lacks the permission."""
         if self.only_unknown:
             return ErrorCode.UNKNOWN_TOPIC_ID
         if self.only_missing:
@@ -86,7 +86,7 @@ class Need(msgspec.Struct, frozen=True):
 
     @property
     def message(self) -> str:
-        """The text beside the error, in responses that have room for one."""
+        """The error message, for responses that have a field for one."""
         return _MESSAGES[self.error]
 
 
@@ -97,13 +97,13 @@ class Needs:
         self, *asked: Need, shown: tuple[Need, ...] = (), is_always_handled: bool = False
     ) -> None:
         self.asked = asked
-        """In the order in which they are checked. The first error that refuses everything counts.
-        """
+        """The permissions that the request needs, in the order in which they are checked. The first
+        one that refuses the whole request decides the error."""
         self.shown = shown
-        """The permissions that a client needs to see things in lists of the response."""
+        """The permissions that a client needs to see items in lists of the response."""
         self.is_always_handled = is_always_handled
-        """Whether the response also says something else than what became of the things in the
-        request, so that the handler is called even if the client may use none of them."""
+        """Whether the response has more than the results for the items of the request, so that the
+        handler is called even if all items are denied."""
 
 
 _SEES_CLUSTER: Final = Needs(Need(DESCRIBE, CLUSTER))

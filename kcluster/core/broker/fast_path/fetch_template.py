@@ -40,7 +40,9 @@ _EXAMPLE_RECORDS: Final = b"records"
 
 
 class FetchTemplate:
-    """The bytes of a request around its offset, and those of its response around the numbers."""
+    """The constant bytes of a repeated Fetch request and of its response. Requests differ only in
+    the fetch offset and the session epoch, so they need no decoding and their responses no
+    encoding."""
 
     __slots__ = (
         "_after",
@@ -69,9 +71,9 @@ class FetchTemplate:
         self, frame: memoryview, session_at: int, offset_at: int, version: int,
         request: FetchRequest, max_bytes: int,
     ) -> None:  # fmt: skip
-        """`offset_at` is the position of the offset in the frame. `session_at` is that of the
-        session id for an incremental fetch, and 0 for any other. `max_bytes` limits the records of
-        a response, as the request does."""
+        """Build the template from one request. `offset_at` is the position of the offset in the
+        frame. `session_at` is that of the session id for an incremental fetch, and 0 for any other.
+        `max_bytes` limits the records of a response, as the request does."""
         [topic] = request.topics
         [wanted] = topic.partitions
         self.kind = bytes(frame[KIND])
@@ -83,7 +85,8 @@ class FetchTemplate:
         self.rest = bytes(frame[offset_at + OFFSET.size :])
         self.topic_id = TopicId(topic.topic_id)
         self.partition = TopicPartition(topic.topic, wanted.partition)
-        """Without a name if clients name the topic by its id."""
+        """The partition to read. Its topic name is empty if the client names the topic by its
+        id."""
         self.leader_epoch = wanted.current_leader_epoch
         self.is_committed = request.isolation_level == READ_COMMITTED
         self.view = request.isolation_level, ""

@@ -31,7 +31,8 @@ _EXAMPLE: Final = 0x0102030405060708, 0x1112131415161718, 0x2122232425262728
 
 
 class ProduceTemplate:
-    """The bytes of a request around its records, and those of its response around the numbers."""
+    """The constant bytes of a repeated Produce request and of its response. Requests differ only in
+    their records, so they need no decoding and their responses no encoding."""
 
     __slots__ = (
         "_after",
@@ -52,7 +53,8 @@ class ProduceTemplate:
     def __init__(
         self, frame: memoryview, size_at: int, tail: bytes, version: int, request: ProduceRequest
     ) -> None:
-        """`size_at` is the position of the records' size in the frame."""
+        """Build the template from one request. `size_at` is the position of the records' size in
+        the frame."""
         [topic] = request.topic_data
         [data] = topic.partition_data
         self.version = version
@@ -63,7 +65,8 @@ class ProduceTemplate:
         self.tail = tail
         self.topic_id = TopicId(topic.topic_id)
         self.partition = TopicPartition(topic.name, data.index)
-        """Without a name if clients name the topic by its id."""
+        """The partition to write to. Its topic name is empty if the client names the topic by its
+        id."""
         self.timeout_ms = request.timeout_ms
         example = PartitionProduceResponse(data.index, 0, *_EXAMPLE)
         parts = response_frame(
@@ -95,7 +98,8 @@ class ProduceTemplate:
         )
 
     def records_of(self, frame: memoryview) -> memoryview | None:
-        """The records in a frame of this template. None if it has another template."""
+        """Return the records of a request frame that matches this template, or None if it does not
+        match."""
         start, frame_end = self.size_at, len(frame)
         if frame[CLIENT_ID_AT:start] != self.head or frame[KIND] != self.kind:
             return None

@@ -1,6 +1,6 @@
 """Finds the quotas of a client, and throttles it when it exceeds them.
 
-    user, client id --levels--> Metered: its quotas for produced bytes, fetched bytes and request
+    user, client id --levels--> QuotaMeter: its quotas for produced bytes, fetched bytes and request
                                 time
     response  --record--> the throttle time in ms. The response contains it, and the client's
                           connection is not read for that time (KIP-219).
@@ -54,7 +54,7 @@ Stopwatch = Callable[[], int]
 
 
 class MeteredCall(Protocol):
-    """What `Metered` reads and changes of a `Call`."""
+    """The attributes of a `Call` that `QuotaMeter` reads and changes."""
 
     @property
     def header(self) -> RequestHeader: ...
@@ -63,7 +63,7 @@ class MeteredCall(Protocol):
     def parts(self) -> list[Part] | None: ...
 
     size: int
-    """Of the request's frame, in bytes."""
+    """The size of the request's frame, in bytes."""
     begun_ns: int
     spent_ns: int
     mute_ms: int
@@ -85,18 +85,19 @@ class Metered:
         self.stopwatch = stopwatch
 
     def begun(self, call: MeteredCall) -> None:
-        """The handling of a request begins."""
+        """Start to measure the time that the broker spends on a request."""
         if self.request is not None:
             call.begun_ns = self.stopwatch()
 
     def handled(self, call: MeteredCall, now_ms: int) -> None:
-        """The handler has returned. The request may have its response already, or get it later."""
+        """Count the time spent on a request when its handler has returned. The request may have its
+        response already, or get it later."""
         if self.request is None:
             return
         call.spent_ns += self.stopwatch() - call.begun_ns
         call.begun_ns = 0
         if call.parts is not None:
-            # `response` has already counted the time up to then. The time since then, mostly for
+            # `respond` has already counted the time up to then. The time since then, mostly for
             # encoding the response, counts towards the client's next request.
             self.request.add(call.spent_ns * PERCENT_PER_NS, now_ms)
 
@@ -127,8 +128,8 @@ class Metered:
         return response
 
     def ended_without_response(self, call: MeteredCall, now_ms: int) -> None:
-        """A Produce request with acks=0 is done. It has no response that could contain the throttle
-        time, so its connection is only not read for that time."""
+        """Throttle a Produce request with acks=0. It has no response that could contain the
+        throttle time, so its connection is only not read for that time."""
         call.mute_ms = self._produced(call, now_ms)
 
     def _produced(self, call: MeteredCall, now_ms: int) -> int:

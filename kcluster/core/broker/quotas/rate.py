@@ -85,7 +85,7 @@ class Rate:
             samples[self._current].restart(now_ms)
 
     def _measure(self, now_ms: int) -> tuple[int, float]:
-        """(duration in ms, sum) of the samples that are not expired."""
+        """Return the (duration in ms, sum) of the samples that are not expired."""
         expired_ms = now_ms - self._samples_max * self.sample_ms
         oldest_ms = now_ms
         total = 0.0

@@ -20,10 +20,11 @@ A record takes this path:
 1. A member joins with a heartbeat. The share coordinator creates a state for each new partition
    before it is assigned.
 2. The member opens a share session with each leader, and fetches.
-3. `SharePartition.confirm` lets the share coordinator confirm the leader's state, because a
+3. `SharePartition.request_confirmation` lets the share coordinator confirm the leader's state,
+   because a
    replaced leader could otherwise deliver accepted records again. The first time, it reads the
    state, which fences earlier leaders.
-4. `selection.select` chooses free records, which are locked for the member.
+4. `selection.select_records` chooses free records, which are locked for the member.
 5. The member acknowledges them, usually with its next fetch.
 6. `ShareStateShard.carry_out` in `core/coordinators/share_state.py` appends the whole state to
    `__share_group_state`. When that is committed, the member gets its response. This is also step 3

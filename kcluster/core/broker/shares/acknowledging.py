@@ -87,7 +87,8 @@ def acknowledge(
 
 
 def _runs(batches: Sequence[AcknowledgementBatch], *, renews: bool) -> list[Run]:
-    """The acknowledgements as runs. Raises ApiError with INVALID_REQUEST for malformed ones."""
+    """Convert acknowledgement batches to runs of consecutive offsets with the same acknowledge
+    type. Raise ApiError with INVALID_REQUEST for malformed ones."""
     runs: list[Run] = []
     last_kind = AcknowledgeType.RENEW if renews else AcknowledgeType.REJECT
     for batch in batches:

@@ -26,7 +26,8 @@ _NO_COPY: Final = Record()
 
 
 class Originals:
-    """Reads the records that are copied, in the order of their offsets."""
+    """Reads the original records that are copied into dead letters, in the order of their
+    offsets."""
 
     def __init__(self, log: PartitionLog, max_bytes: int) -> None:
         self._log = log
@@ -68,8 +69,9 @@ def build(
     *,
     copies: bool,
 ) -> tuple[bytearray, list[Archiving]]:
-    """A batch with the letters for the first records of `runs`, and the runs that it covers. It
-    exceeds `max_bytes` only if the headers of one letter do. Raises CorruptLogError."""
+    """Build a batch with the dead letters for the first records of `runs`. Return it with the runs
+    that it covers. It exceeds `max_bytes` only if the headers of one dead letter do. Raises
+    CorruptLogError."""
     builder, originals = BatchBuilder(), Originals(log, max_bytes)
     covered: list[Archiving] = []
     for run in runs:

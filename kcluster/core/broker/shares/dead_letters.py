@@ -82,7 +82,8 @@ class DeadLetters:
         """These limit the traces of letters that are written, and of those that are not."""
 
     def write(self, letters: Letters) -> None:
-        """Begin an attempt at the end of this turn, or when there is room."""
+        """Queue dead letters. The attempt to write them begins at the end of this turn, or when
+        fewer bytes are in flight."""
         self._waiting.append(letters)
         self._context.pending_work.wake(self)
 
@@ -174,7 +175,8 @@ class DeadLetters:
         error: ErrorCode,
         text: str | None,
     ) -> None:
-        """An attempt to write the letters for `runs` has failed."""
+        """Try again after a pause to write the dead letters for `runs`, or give up if the error is
+        permanent or all attempts are used."""
         failure = f"{error.name}: {text}" if text else error.name
         letters.failures += 1
         if error not in _RETRIED:

@@ -72,7 +72,8 @@ class Range(msgspec.Struct):
 
 
 class Archiving(NamedTuple):
-    """Consecutive records that need the same dead letter, but for the offset."""
+    """Consecutive records that are being archived, and whose dead letters differ only in the
+    offset."""
 
     first: int
     end: int
@@ -87,12 +88,13 @@ class Free(NamedTuple):
     end: int
     deliveries: int
     whole: int = 0
-    """See `Range.whole`."""
+    """See `InFlightRange.whole`."""
 
 
 class InFlight:
     def __init__(self, start: int, stored: Iterable[StateBatch] = ()) -> None:
-        """Offsets between the `stored` batches are available (SHR-3)."""
+        """Restore the records in flight from a stored state. Offsets between the `stored` batches
+        are available (SHR-3)."""
         self.start = start
         self.ranges: list[Range] = []
         """They cover all offsets from `start` to `end`, in order."""

@@ -66,7 +66,7 @@ if TYPE_CHECKING:
 
 DOUBT_MS: Final = 30_000
 """A state that was not confirmed for so long is confirmed again, even if it has nothing to deliver.
-Its group may have been reset while a member was away and kept its session."""
+Its group may have been reset while a member was unreachable and kept its session."""
 
 
 class Letters(msgspec.Struct, eq=False):
@@ -236,7 +236,8 @@ class SharePartition:
         self._doubted = self._change()
 
     def is_doubtful(self, turn: Turn) -> bool:
-        """Whether the state has to be confirmed even if it has nothing to deliver."""
+        """Whether the share coordinator has to confirm the state even if there is nothing to
+        deliver."""
         return self._confirmed <= self._doubted or turn.now_ms - self._confirmed_ms > DOUBT_MS
 
     def is_quiet(self, turn: Turn, *, wants_records: bool) -> bool:
@@ -384,7 +385,8 @@ class SharePartition:
     # --- the share coordinator ------------------------------------------------------------
 
     def _change(self) -> int:
-        """The ranges have changed, and have to be stored. Returns the moment of this change."""
+        """Record that the ranges have changed and have to be stored. Return the sequence number
+        (`moments`) of this change."""
         assert self.flight is not None
         self.flight.tidy()
         self._changed = next(self._context.moments)
@@ -393,8 +395,8 @@ class SharePartition:
         return self._changed
 
     def retry(self, turn: Turn) -> None:
-        """Send a command if one is awaited. It has all changes of this turn. Only one is under way
-        at a time."""
+        """Send a Read or Write command to the share coordinator if one is needed. It has all
+        changes of this turn. Only one is in flight at a time."""
         if self._is_asking or self.is_closed or self._confirmed > self._awaited:
             return
         self._is_asking = True

@@ -29,7 +29,7 @@ Offsets = list[tuple[int, int]]
 
 
 class Wanted(NamedTuple):
-    """How much a fetch still wants."""
+    """How many more records and bytes a share fetch may get."""
 
     records: int
     size: int
@@ -99,7 +99,8 @@ def limit_redeliveries(deliveries: int, count: int, limit: int) -> int:
 
 
 def is_void(header: Header, aborted: Sequence[AbortedTransaction]) -> bool:
-    """Whether a batch has nothing for members."""
+    """Whether a batch has no records for consumers: it is a control batch, is empty, or belongs to
+    an aborted transaction."""
     attributes = header[Field.ATTRIBUTES]
     if attributes & CONTROL or not header[Field.RECORD_COUNT]:
         return True

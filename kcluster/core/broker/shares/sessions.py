@@ -55,7 +55,8 @@ class Session(Holder):
         self.epoch = epoch
 
     def replace_fetch(self, fetch: WaitingFetch | None) -> None:
-        """Let a waiting fetch get a response without records."""
+        """Make `fetch` the current fetch of the session. The previous one, if it still waits, gets
+        a response without records."""
         if self.fetch is not None:
             self.fetch.hurry()
         self.fetch = fetch

@@ -46,7 +46,8 @@ IDLE_MS: Final = 60_000
 
 
 class Shares:
-    """It implements `core.coordinators.groups.share.table.Broker`."""
+    """Keeps the share sessions and share-partitions of this broker. It implements
+    `core.coordinators.groups.share.table.Broker`."""
 
     def __init__(
         self,
@@ -218,7 +219,8 @@ class Shares:
         return replica
 
     def read_by(self, session: Session, part: Part, replica: Replica) -> SharePartition:
-        """The share-partition that a session reads. Raises ApiError if it has a newer leader."""
+        """Return the share-partition that a session reads, creating it and adding the session as a
+        reader if needed. Raise ApiError if it has a newer leader."""
         partition = self.find(session.group_id, part)
         if partition is None:
             partition = SharePartition(self.context, ShareKey(session.group_id, *part), replica)

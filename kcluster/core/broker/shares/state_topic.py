@@ -1,6 +1,6 @@
-"""The share coordinator of this broker, and the way to those of all brokers.
+"""Runs the share coordinator of this broker, and sends commands to those of all brokers.
 
-    ask --> commands of this turn --ShareRequest--> received --> the shard of their partition
+    send_command --> commands --ShareRequest--> on_share_request --> the shard of their partition
     done <----------------------- ShareResponse <---------------- when they are committed
 
 The leader of a partition of `__share_group_state` coordinates the share-partitions that belong to

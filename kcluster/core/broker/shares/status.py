@@ -24,8 +24,8 @@ def describe(
     settings_of: Callable[[str], ShareSettings],
     turn: Turn,
 ) -> list[SharePartitionState]:
-    """`flights` has each share-partition with its records, and whether this broker leads it.
-    `names` has the names of topics by their ids."""
+    """Describe the records in flight of share-partitions. `flights` has each share-partition with
+    its records, and whether this broker leads it. `names` has the names of topics by their ids."""
     described = []
     room = RANGES_MAX
     for key, flight, is_live in flights:

@@ -25,8 +25,9 @@ Decide = Callable[["DecisionContext", Any, int], Message]
 
 
 def decide_request(context: DecisionContext, api_key: int, api_version: int, body: Buffer) -> bytes:
-    """The encoded response to a forwarded request. Raises ApiError when the request cannot be
-    decoded or handled; the broker that forwarded it then responds with that error."""
+    """Handle a request that a broker has forwarded, and return the encoded response. Raises
+    ApiError when the request cannot be decoded or handled; the broker that forwarded it then
+    responds with that error."""
     api = APIS.get(api_key)
     decide = None if api is None else _decide_of(api.module)
     if api is None or decide is None or not api.serves(api_version):
@@ -43,7 +44,8 @@ def decide_request(context: DecisionContext, api_key: int, api_version: int, bod
 
 @functools.cache
 def _decide_of(module: str) -> Decide | None:
-    """The function `decide` of a module in this package, or None when there is no such module."""
+    """Import a module of this package and return its function `decide`, or None if there is no such
+    module."""
     name = f"{__name__}.{module}"
     if importlib.util.find_spec(name) is None:
         return None

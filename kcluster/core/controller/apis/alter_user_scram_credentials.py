@@ -55,7 +55,8 @@ def decide(
 def _alter(
     context: DecisionContext, change: ScramCredentialDeletion | ScramCredentialUpsertion
 ) -> None:
-    """Raises ApiError."""
+    """Add the record that sets or deletes one SCRAM credential. Raises ApiError if the change is
+    invalid."""
     if not change.name:
         raise _unacceptable("Username must not be empty")
     if change.mechanism not in list(ScramMechanism):

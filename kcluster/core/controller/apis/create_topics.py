@@ -99,8 +99,8 @@ def _create(
 
 
 def _configs(context: DecisionContext, topic: CreatableTopic) -> dict[str, str]:
-    """The checked settings for the new topic. When the request has a setting twice, its last value
-    is used."""
+    """Validate and return the settings of the new topic. When the request has a setting twice, its
+    last value is used."""
     given = {entry.name: entry.value for entry in topic.configs}
     nulls = [name for name, value in given.items() if value is None]
     if nulls:

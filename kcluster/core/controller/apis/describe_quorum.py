@@ -46,7 +46,7 @@ def decide(
 
 
 def _voter(context: DecisionContext) -> int:
-    """The node id of the controller. It must differ from all broker ids."""
+    """Return the node id of the controller. It must differ from all broker ids."""
     return _LARGEST_ID if 0 in (*context.brokers.expected, *context.image.brokers) else 0
 
 

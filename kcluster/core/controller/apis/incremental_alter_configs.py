@@ -48,7 +48,7 @@ def _changes(context: DecisionContext, entry: AlterConfigsResource) -> dict[str,
 def _value(
     context: DecisionContext, resource: int, name: str, config: AlterableConfig
 ) -> str | None:
-    """The new value of a setting, or None when its override is to be removed."""
+    """Return the new value of a setting, or None when its override is to be removed."""
     operation, value = config.config_operation, config.value or ""
     if operation == _SET:
         return check_config(context.settings, resource, name, config.name, value)
@@ -74,7 +74,7 @@ def _value(
 
 
 def _present(context: DecisionContext, resource: int, name: str, key: str) -> str:
-    """The current value of a list: its override, or else the default."""
+    """Return the current value of a list setting: its override, or else the default."""
     overrides = context.image.overrides(resource, name)
     if resource == TOPIC_RESOURCE:
         return context.settings.topic_text(key, overrides)

@@ -54,7 +54,7 @@ def _level(context: DecisionContext, name: str) -> int:
 
 
 def _check(context: DecisionContext, update: FeatureUpdateKey, version: int) -> None:
-    """Raises ApiError."""
+    """Raise ApiError if the feature cannot be set to the requested level."""
     name, level = update.feature, update.max_version_level
     features = supported(context.settings.like_kafka)
     if name not in features:

@@ -29,11 +29,11 @@ CONSUMER_VERSION: Final = 9
 """The first version of OffsetCommit in which a request has a member epoch."""
 
 UNSTABLE: Final = Committed(-1, -1, "", -1)
-"""In place of an offset that a transaction may still change."""
+"""Stands for an offset that an open transaction may still change."""
 
 _OLD_GENERATION: Final = (ErrorCode.STALE_MEMBER_EPOCH, ErrorCode.REBALANCE_IN_PROGRESS)
 """Transactional producers get ILLEGAL_GENERATION in place of these errors. They then abort the
-transaction. These errors would end a producer of Java (`TransactionManager`)."""
+transaction. These errors would be fatal for a Java producer (`TransactionManager`)."""
 
 
 def commit(
@@ -115,8 +115,8 @@ def commit_in_transaction(
 def _check(
     group: Group, member_id: str, instance_id: str | None, generation: int
 ) -> ClassicMember | None:
-    """The member that commits, if the request has to name one. Raises ApiError when it may not
-    commit (see the table in `group.py`)."""
+    """Return the classic member that commits, if the request has to name one. Raises ApiError when
+    it may not commit (see the table in `group.py`)."""
     if generation < 0 and group.is_empty:
         return None
     if generation < 0 and not member_id and instance_id is None:
@@ -140,7 +140,7 @@ def _check_consumer(
     partitions: Iterable[TopicAndPartition],
     version: int,
 ) -> None:
-    """Raises ApiError when a member of a consumer or streams group may not commit these partitions.
+    """Raise ApiError when a member of a consumer or streams group may not commit these partitions.
 
     In its current epoch it may commit all partitions. In an older epoch it may commit those that it
     has had since then without interruption (KIP-1251, STR-2). Like Kafka before 4.3, only members
@@ -166,7 +166,7 @@ def _check_consumer(
 
 
 def check_fetch(shard: GroupShard, group_id: str, member_id: str | None, epoch: int) -> None:
-    """Raises ApiError when a member may not fetch offsets, because its epoch is not the current
+    """Raise ApiError when a member may not fetch offsets, because its epoch is not the current
     one (KIP-848)."""
     group = shard.find_any(group_id)
     if not isinstance(group, ConsumerGroup) or (member_id is None and epoch < 0):
@@ -188,7 +188,7 @@ def fetch(
     *,
     is_stable: bool = False,
 ) -> dict[TopicAndPartition, Committed]:
-    """The committed offsets of these partitions. Partitions without one are left out.
+    """Return the committed offsets of these partitions. Partitions without one are left out.
 
     With `is_stable`, partitions have `UNSTABLE` when a transaction may still change their offset
     (KIP-447)."""
@@ -208,7 +208,7 @@ def fetch(
 def fetch_all(
     shard: GroupShard, group_id: str, *, is_stable: bool = False
 ) -> dict[TopicAndPartition, Committed]:
-    """Like `fetch`, for all partitions that have a committed offset."""
+    """Return all committed offsets of a group. `is_stable` is as for `fetch_offsets`."""
     offsets = shard.offsets_of(group_id)
     if offsets is None:
         return {}
@@ -219,8 +219,9 @@ def fetch_all(
 def refused_deletions(
     shard: GroupShard, group_id: str, partitions: list[TopicAndPartition]
 ) -> dict[TopicAndPartition, ErrorCode]:
-    """The partitions whose offsets must not be deleted, because the group subscribes to their topic
-    (KIP-496). Raises ApiError when the group does not exist, or its subscriptions are not known."""
+    """Return the error for each partition whose offsets must not be deleted, because the group
+    subscribes to their topic (KIP-496). Raises ApiError when the group does not exist, or its
+    subscriptions are not known."""
     group = shard.find_any(group_id)
     if group is None:
         raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND)

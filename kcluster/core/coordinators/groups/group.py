@@ -92,7 +92,7 @@ class Terms(NamedTuple):
 
 
 class MemberShard(Protocol):
-    """What members use of the shard of their group."""
+    """The part of a group's shard that is told when a member or a pending member expires."""
 
     def session_expired(self, member: ClassicMember, turn: Turn) -> None: ...
 
@@ -100,13 +100,14 @@ class MemberShard(Protocol):
 
 
 class ClassicMember(Waiter):
-    """One member. As a `Waiter`, it has a deadline, at which its session expires."""
+    """A member of a classic group. As a `Waiter`, it has a deadline, at which its session
+    expires."""
 
     shard: MemberShard
     group: Group
     id: str
     instance_id: str | None
-    """Only a static member has one. It identifies the member after a restart (KIP-345)."""
+    """The id that identifies a static member after a restart (KIP-345); None for other members."""
     client_id: str
     client_host: str
     session_timeout_ms: int
@@ -122,12 +123,12 @@ class ClassicMember(Waiter):
     heartbeat_ms: int = 0
     """The time between its last two heartbeats; 0 when it is not known."""
     is_new: bool = False
-    """Its first JoinGroup has no response yet. It sends no heartbeats until then, so the member
-    is removed after `NEW_MEMBER_JOIN_MS` in case its client has gone."""
+    """Whether the member's first JoinGroup has no response yet. It sends no heartbeats until then,
+    so the member is removed after `NEW_MEMBER_JOIN_MS` in case its client has gone."""
     heard_ms: int = 0
     """When its session was last renewed."""
     is_absent: bool = False
-    """It is static, and has not joined for this generation."""
+    """Whether this is a static member that has not joined for this generation."""
     reads: set[TopicPartition] | None = None
     """The partitions that it goes on reading during a rebalance. None when it reads those of
     `assignment`."""
@@ -159,7 +160,7 @@ def join_error(error: ErrorCode, member_id: str) -> JoinGroupResponse:
 def add_repetition(
     asked: Callable[[Turn, R], None] | None, more: Callable[[Turn, R], None]
 ) -> RepeatedRequest[R]:
-    """A function that responds to the waiting request and its repetition, in this order."""
+    """Return a callback that responds to a waiting request and then to its repetition."""
     assert not is_repeated_too_often(asked)
     if isinstance(asked, RepeatedRequest):
         return RepeatedRequest([*asked.responders, more])
@@ -211,12 +212,13 @@ class Group:
         after that."""
         self.generation = 0
         self.protocol_type = ""
-        """Empty for a group that never had members, and only stores offsets."""
+        """The members' protocol type. It is empty for a group that never had members, and only
+        stores offsets."""
         self.protocol: str | None = None
         """The protocol that was chosen for this generation."""
         self.leader: str | None = None
         self.members: dict[str, ClassicMember] = {}
-        """In the order in which they joined."""
+        """The members by id, in the order in which they joined."""
         self.static: dict[str, str] = {}
         """{instance id: member id}; invariant: the member is in `members`."""
         self.pending: dict[str, PendingMember] = {}
@@ -230,11 +232,13 @@ class Group:
         self.deadline: Waiter | None = None
         """Ends the current join phase or sync phase."""
         self.is_initial = False
-        """This is the first join phase of an empty group, which waits for further members."""
+        """Whether this is the first join phase of an empty group, which waits for further
+        members."""
         self.member_writes = 0
         """How many records that say who has left are appended, but not committed yet."""
         self.has_unwritten_leave = False
-        """A member has left meanwhile, which is written when such a record is committed."""
+        """Whether a member has left while such a record was pending. That is written when the
+        record is committed."""
         self.handovers: Handovers | None = None
         self.offsets = Offsets()
         self.outlives_offsets = False
@@ -330,7 +334,7 @@ class Group:
         return member
 
     def find(self, member_id: str, instance_id: str | None) -> ClassicMember:
-        """The member that a request names. Raises ApiError with UNKNOWN_MEMBER_ID, or with
+        """Return the member that a request names. Raises ApiError with UNKNOWN_MEMBER_ID, or with
         FENCED_INSTANCE_ID when another client uses its instance id now (KIP-345)."""
         if instance_id is not None:
             current = self.static.get(instance_id)
@@ -376,7 +380,6 @@ class Group:
         )
 
     def _is_common(self, protocol: str) -> bool:
-        """Whether every member supports it."""
         return self._supporters[protocol] == len(self.members)
 
     def choose_protocol(self) -> str:
@@ -389,7 +392,8 @@ class Group:
         return max(votes, key=votes.__getitem__)
 
     def subscribed_topics(self) -> set[str] | None:
-        """The topics that members of this generation subscribe to; None when that is not known."""
+        """Return the topics that members of this generation subscribe to, or None if that is not
+        known."""
         if not self.members:
             return set()
         if self.protocol_type != PROTOCOL_TYPE or self.protocol is None:
@@ -403,7 +407,7 @@ class Group:
         return topics
 
     def expiry(self) -> Expiry | None:
-        """Which offsets may expire now, and from when their retention time counts (KIP-211).
+        """Return which offsets may expire now, and from when their retention time counts (KIP-211).
 
         In a stable group, these are the offsets of topics that no member subscribes to. In an empty
         group, the time counts from when the last member left, or from the commit if it never had

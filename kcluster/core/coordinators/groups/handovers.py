@@ -28,7 +28,7 @@ NUMBERS_MAX: Final = 100
 
 
 class Named(Protocol):
-    """A member of either kind of group."""
+    """The ids by which traces name a member of a classic or a consumer group."""
 
     @property
     def id(self) -> str: ...
@@ -53,9 +53,9 @@ def name_of(member: Named) -> str:
 
 
 def leaving(reason: str) -> tuple[str, str]:
-    """The `MemberChange` that the reason of a request to leave stands for, and the detail for its
-    trace. After `max.poll.interval.ms`, which a classic member has sent as its rebalance timeout
-    (KIP-62), Java's consumer says "consumer poll timeout has expired."."""
+    """Return the `MemberChange` that the reason of a request to leave stands for, and the detail
+    for its trace. After `max.poll.interval.ms`, which a classic member has sent as its rebalance
+    timeout (KIP-62), Java's consumer says "consumer poll timeout has expired."."""
     change = traces.MemberChange
     if reason.startswith(BY_AN_ADMIN):
         return change.EVICTED, reason.partition(": ")[2]
@@ -63,14 +63,15 @@ def leaving(reason: str) -> tuple[str, str]:
 
 
 def leaving_cause(reason: str) -> str:
-    """The cause of the rebalance after a request to leave. The reason follows a colon."""
+    """Return the cause of the rebalance after a request to leave. The reason follows a colon."""
     if reason.startswith(BY_AN_ADMIN):
         return f"it was evicted: {reason}"
     return f"it left: {reason}" if reason else "it left"
 
 
 class Handovers:
-    """What has happened in one rebalance. A group has this only while it rebalances."""
+    """Collects the member changes and partition moves of one rebalance, and traces them. A group
+    has one only while it rebalances."""
 
     def __init__(self, group_id: str) -> None:
         self._group = traces.clipped(group_id)
@@ -95,18 +96,19 @@ class Handovers:
             )
 
     def stop(self, member: Named, partitions: Iterable[TopicPartition], at_ms: int) -> None:
-        """The member has read these partitions until `at_ms`."""
+        """Record that the member has read these partitions until `at_ms`."""
         stop = Stop(name_of(member), at_ms)
         for tp in partitions:
             self._unread.setdefault(tp, stop)
 
     def has_stopped(self, member: Named) -> bool:
-        """Whether partitions of this member wait for another one."""
+        """Whether the member has stopped reading partitions that no member has got yet."""
         name = name_of(member)
         return any(stop.member == name for stop in self._unread.values())
 
     def resume(self, turn: Turn, member: Named, partitions: Iterable[TopicPartition]) -> None:
-        """The member has got these partitions."""
+        """Record that the member has got these partitions, and trace those that have moved to
+        it."""
         name, resumed = name_of(member), self._resumed
         moved = {}
         for tp in partitions:
@@ -122,7 +124,8 @@ class Handovers:
     def settle(
         self, turn: Turn, generation: int, members: int, partitions: int, offsets_partition: int
     ) -> None:
-        """End the rebalance. The members have `partitions` partitions in all."""
+        """Trace the end of the rebalance, with a summary of its pauses. The members have
+        `partitions` partitions in all."""
         self._trace_moves(turn, self._unread, "")
         had = [ms for tp, ms in self._resumed.items() if tp not in self._unread]
         pauses = [ms for ms in had if ms >= 0]
@@ -165,7 +168,7 @@ class Handovers:
 
 
 class Rebalancing(Protocol):
-    """A group of either kind."""
+    """A classic or a consumer group whose rebalances are traced."""
 
     id: str
     handovers: Handovers | None

@@ -140,7 +140,7 @@ def _join(
 
 
 def _check_room(shard: GroupShard, group: Group, request: JoinGroupRequest, turn: Turn) -> None:
-    """Raises ApiError when the group has as many members as `group.max.size` allows.
+    """Raise ApiError when the group has as many members as `group.max.size` allows.
 
     During a rebalance, only members that have joined count. So if the limit was lowered, the last
     members to join are removed."""
@@ -208,9 +208,9 @@ def _replace_static(
     turn: Turn,
     respond: RespondToJoin,
 ) -> None:
-    """A static member has restarted, and does not know its member id any more. It gets a new one,
-    and clients that use the old id are fenced. In a stable group it keeps its partitions, without a
-    rebalance (KIP-345)."""
+    """Handle JoinGroup of a static member that has restarted, and does not know its member id any
+    more. It gets a new one, and clients that use the old id are fenced. In a stable group it keeps
+    its partitions, without a rebalance (KIP-345)."""
     instance_id = request.group_instance_id
     assert instance_id is not None
     old_id, old_leader = group.static[instance_id], group.leader

@@ -30,12 +30,12 @@ class Committed(msgspec.Struct, frozen=True, gc=False):
 
     offset: int
     leader_epoch: int
-    """-1 for none."""
+    """The leader epoch that the client has committed with the offset; -1 for none."""
     metadata: str
     commit_ms: int
-    """Wall clock."""
+    """The wall-clock time of the commit."""
     expire_ms: int = -1
-    """Wall clock; -1 when the broker's retention applies."""
+    """The wall-clock time at which the offset expires; -1 when the broker's retention applies."""
     log_offset: int = -1
     """The offset of its record in the log of `__consumer_offsets`."""
     marker_offset: int = -1
@@ -73,7 +73,8 @@ class Offsets:
         """The offsets of open transactions, by producer id. No partition has an empty dict."""
 
     def __bool__(self) -> bool:
-        """Whether there is any offset, committed, pending or neither yet."""
+        """Whether the group has any offset: committed, pending in a transaction, or still being
+        replicated."""
         return bool(self._pending) or any(
             slot[-1].offset != DELETED for slot in self._slots.values()
         )
@@ -93,7 +94,8 @@ class Offsets:
         self._slots[partition] = [entry]
 
     def settle(self, partition: TopicAndPartition, high_watermark: int) -> Committed | None:
-        """The committed offset of a partition, or None. Removes entries that it has replaced."""
+        """Return the committed offset of a partition, or None. Also removes the entries that it has
+        replaced."""
         slot = self._slots.get(partition)
         if slot is None:
             return None
@@ -121,20 +123,23 @@ class Offsets:
         return not self._slots and not self._pending
 
     def last_record(self, partition: TopicAndPartition) -> int:
-        """Where the log has the last offset of a partition, committed, pending or neither yet."""
+        """Return the offset in `__consumer_offsets` of a partition's last commit record, even if
+        that is pending or still being replicated."""
         entries = [*self._slots.get(partition, ()), *self._pending.get(partition, {}).values()]
         found: int = max(entry.log_offset for entry in entries)
         return found
 
     def partitions(self) -> list[TopicAndPartition]:
-        """The partitions that have an offset, committed, pending or neither yet."""
+        """Return the partitions that have an offset: committed, pending in a transaction, or still
+        being replicated."""
         found = {partition for partition, slot in self._slots.items() if slot[-1].offset != DELETED}
         return sorted(found.union(self._pending))
 
     def expired(
         self, expiry: Expiry | None, now_ms: int, retention_ms: int
     ) -> list[TopicAndPartition]:
-        """The partitions whose offsets have expired (KIP-211). `now_ms` is the wall clock."""
+        """Return the partitions whose offsets have expired (KIP-211). `now_ms` is the wall
+        clock."""
         if expiry is None:
             return []
         subscribed, since_ms = expiry

@@ -132,8 +132,8 @@ def pending_member_expired(
 def abandon(
     shard: GroupTable, group: Group, turn: Turn, error: ErrorCode = ErrorCode.NOT_COORDINATOR
 ) -> None:
-    """End a group here, because another broker coordinates it from now on, or because another group
-    replaces it. Responds to all waiting requests with `error`."""
+    """Shut a group down on this broker, because another broker coordinates it from now on, or
+    because another group replaces it. Responds to all waiting requests with `error`."""
     _disarm(shard, group)
     for pending in group.pending.values():
         shard.deadlines.remove(pending)
@@ -145,7 +145,7 @@ def abandon(
 
 
 def joined(group: Group, member: ClassicMember) -> JoinGroupResponse:
-    """The response to JoinGroup for a member of this generation."""
+    """Build the JoinGroup response for a member of the current generation."""
     members: list[JoinGroupResponseMember] = []
     if member.id == group.leader:
         members = [
@@ -423,7 +423,6 @@ def leave(
 
 
 def remove(shard: GroupTable, group: Group, member: ClassicMember, turn: Turn, cause: str) -> None:
-    """Remove a member, and rebalance the group."""
     _take_out(shard, group, member, turn)
     rebalance_or_join(shard, group, turn, f"{member.id}: {cause}")
     if group.members and group.member_writes:

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 def group_record(
     group: Group, assignments: dict[str, bytes], wall_ms: int, *, is_settled: bool = True
 ) -> Record:
-    """The record of a group, with these assignments of its members.
+    """Build the record of a classic group, with these assignments of its members.
 
     `is_settled` is False during a rebalance. The record then has no leader, and a coordinator that
     reads it lets all members join again. Two kinds of members are left out. Those whose first

@@ -1,4 +1,4 @@
-"""The sessions of group members, which must not expire while the broker itself stands still.
+"""The sessions of group members, which must not expire while the broker itself is stalled.
 
 While a laptop is suspended, a virtual machine paused or a process stopped, members cannot renew
 their sessions. Afterwards, a running member must not be removed. But a member that has gone must
@@ -28,7 +28,7 @@ NOT_SERVING_MS: Final = 100
 
 
 class SessionsExpired(Expired):
-    """The event `Expired` for sessions."""
+    """The timer event that says that sessions of group members may have expired."""
 
 
 LOOK: Final = SessionsExpired(0)
@@ -39,7 +39,7 @@ class Sessions(Deadlines):
     def __init__(self) -> None:
         super().__init__(SessionsExpired)
         self._is_not_serving = False
-        """The broker stood still, and does not serve requests yet."""
+        """Whether the broker was stalled, and does not serve requests yet."""
         self._sure_from_ms = 0
         """Requests that arrive from this time on were sent after the broker last stood still."""
 
@@ -49,8 +49,8 @@ class Sessions(Deadlines):
         turn.after(NOT_SERVING_MS, LOOK)
 
     def look(self, event: SessionsExpired, turn: Turn, *, may_serve: bool) -> None:
-        """Expire sessions that are due. `may_serve`: the broker serves requests, so that members
-        can renew their sessions."""
+        """Expire the sessions that are due. `may_serve` says that the broker serves requests, so
+        that members can renew their sessions."""
         if self._is_not_serving:
             self.postpone(turn, GRACE_MS if may_serve else NOT_SERVING_MS)
             if may_serve:
@@ -65,8 +65,8 @@ class Sessions(Deadlines):
         return turn.now_ms >= self._sure_from_ms
 
     def silence_ms(self, turn: Turn, session_ms: int, heartbeat_ms: int) -> int:
-        """How long a member stays in the group after a request that arrives now. `heartbeat_ms` is
-        the time between its heartbeats; 0 when it is not known."""
+        """Return how long a member stays in the group after a request that arrives now.
+        `heartbeat_ms` is the time between its heartbeats; 0 when it is not known."""
         if self.is_sure(turn):
             return session_ms
         # Kafka recommends three heartbeats in a session (`heartbeat.interval.ms`).

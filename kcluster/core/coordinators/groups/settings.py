@@ -22,7 +22,8 @@ class StreamsSettings(msgspec.Struct, frozen=True):
 
 
 class GroupSettings(msgspec.Struct, frozen=True):
-    """Fields before `commit_timeout_ms` apply only to groups of the classic protocol."""
+    """The settings that the group coordinator uses. Fields before `commit_timeout_ms` apply only to
+    groups of the classic protocol."""
 
     min_session_timeout_ms: int = 6_000
     max_session_timeout_ms: int = 1_800_000
@@ -38,7 +39,7 @@ class GroupSettings(msgspec.Struct, frozen=True):
     consumer_session_timeout_ms: int = 45_000
     """This and all following settings apply to groups of the consumer protocol."""
     consumer_heartbeat_interval_ms: int = 5_000
-    """Sent to the members, who use it."""
+    """The heartbeat interval that the coordinator tells members to use."""
     consumer_max_size: int = 2**31 - 1
     consumer_assignors: tuple[str, ...] = ("uniform", "range")
     """The supported assignors. The first is used when no member asks for one."""

@@ -122,8 +122,9 @@ class GroupShard(GroupTable):
                 transitions.renew_session(self, other, each, turn)
 
     def topics_changed(self, topics: set[str], *, are_others: bool = True) -> None:
-        """Topics have changed: groups that subscribe to them have to check their assignment.
-        `are_others`: topics were created or deleted, so groups with patterns have to check, too."""
+        """Mark the groups that subscribe to changed topics, so that they check their assignment.
+        `are_others` says that topics were created or deleted; groups with patterns are then marked
+        too."""
         for group in self.consumer_groups():
             if (are_others and group.facts.patterns) or not topics.isdisjoint(
                 group.watched_topics()

@@ -41,7 +41,7 @@ class GroupTable(Shard):
         image: Callable[[], ClusterImage] = ClusterImage,
         broker: Callable[[], Broker] | None = None,
     ) -> None:
-        """`broker` is only needed for share groups."""
+        """Create a table without groups. `broker` is only needed for share groups."""
         super().__init__(log, deadlines)
         self.image = image
         """Returns the current metadata of the cluster."""
@@ -82,12 +82,12 @@ class GroupTable(Shard):
         return [group for group in self.groups.values() if isinstance(group, Group)]
 
     def consumer_groups(self) -> list[ConsumerGroup]:
-        """The consumer groups and the streams groups."""
+        """Return the consumer groups and the streams groups."""
         return [group for group in self.groups.values() if isinstance(group, ConsumerGroup)]
 
     def group(self, group_id: str) -> Group:
-        """The classic group of this id. It is created if it does not exist. Raises ApiError when
-        `check_room_for` does."""
+        """Return the classic group with this id, and create it if it does not exist. Raises
+        ApiError if `check_may_create` does."""
         self.check_room_for(group_id)
         group = self.groups.get(group_id)
         if group is None:
@@ -96,7 +96,7 @@ class GroupTable(Shard):
         return group
 
     def check_room_for(self, group_id: str) -> None:
-        """Raises ApiError when the group does not exist and there are too many groups, or when a
+        """Raise ApiError when the group does not exist and there are too many groups, or when a
         share group has its id."""
         if self.is_share_group(group_id):
             raise ApiError(
@@ -106,7 +106,7 @@ class GroupTable(Shard):
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "too many groups")
 
     def share_table(self) -> ShareTable:
-        """The share groups. Their code is imported with the first call."""
+        """Return the table of share groups. Their code is imported with the first call."""
         if self.shares is None:
             from kcluster.core.coordinators.groups.share.table import ShareTable  # noqa: PLC0415
 
@@ -122,27 +122,29 @@ class GroupTable(Shard):
         return self.find_any(group_id) is not None or self.is_share_group(group_id)
 
     def find_any(self, group_id: str) -> AnyGroup | None:
-        """The group of this id, or None when it does not exist for clients."""
+        """Return the classic, consumer or streams group with this id, or None if it does not exist
+        for clients."""
         group = self.groups.get(group_id)
         return None if group is None or group.is_unused else group
 
     def find(self, group_id: str) -> Group | None:
-        """The group of this id, if it uses the classic protocol."""
+        """Return the group with this id if it uses the classic protocol, otherwise None."""
         group = self.find_any(group_id)
         return group if isinstance(group, Group) else None
 
     def find_consumer(self, group_id: str) -> ConsumerGroup | None:
-        """The group of this id, if it uses the consumer protocol."""
+        """Return the group with this id if it uses the consumer protocol, otherwise None."""
         group = self.find_any(group_id)
         return group if type(group) is ConsumerGroup else None
 
     def new_id(self) -> str:
-        """A new member id, in the text form of a UUID."""
+        """Return a random member id in the form of a UUID."""
         text = f"{self.random.getrandbits(128):032x}"
         return f"{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:]}"
 
     def offsets_of(self, group_id: str) -> Offsets | None:
-        """The offsets of a group. They exist until the deletion of the group is committed."""
+        """Return the offsets of a group. They exist until the deletion of the group is
+        committed."""
         group = self.groups.get(group_id)
         return group.offsets if group is not None else None
 

@@ -35,7 +35,8 @@ def joined(member: ClassicMember, turn: Turn) -> None:
 
 
 def joined_again(member: ClassicMember, protocols: Protocols, reason: str, turn: Turn) -> None:
-    """Call this before the member gets its new `protocols`. `reason` is that of KIP-800."""
+    """Trace why a member joins again, and which partitions it stops reading. Call this before the
+    member gets its new `protocols`. `reason` is that of KIP-800."""
     group = member.group
     handovers = handovers_of(group)
     before = member.metadata(group.protocol)
@@ -52,7 +53,7 @@ def joined_again(member: ClassicMember, protocols: Protocols, reason: str, turn:
 
 
 def came_back(member: ClassicMember, turn: Turn) -> None:
-    """A static member has restarted. Call this before its session is renewed."""
+    """Trace that a static member has restarted. Call this before its session is renewed."""
     waited_ms = turn.now_ms - member.heard_ms
     handovers_of(member.group).change(turn, member, MemberChange.CAME_BACK, "", waited_ms)
     _stop(member, member.heard_ms)
@@ -60,7 +61,7 @@ def came_back(member: ClassicMember, turn: Turn) -> None:
 
 
 def absent(member: ClassicMember, waited_ms: int, turn: Turn) -> None:
-    """A static member stays in the group, although it has not joined again."""
+    """Trace that a static member stays in the group, although it has not joined again."""
     handovers_of(member.group).change(turn, member, MemberChange.ABSENT, "", waited_ms)
     _stop(member, min(member.heard_ms, turn.now_ms - waited_ms))
 
@@ -68,7 +69,8 @@ def absent(member: ClassicMember, waited_ms: int, turn: Turn) -> None:
 def removed(
     member: ClassicMember, kind: str, turn: Turn, reason: str = "", waited_ms: int = -1
 ) -> None:
-    """`waited_ms` is the timeout that the member has missed, unless that is its session's."""
+    """Trace that a member has left or was removed. `waited_ms` is the timeout that it has missed,
+    unless that is its session timeout."""
     if kind == MemberChange.SESSION_EXPIRED:
         waited_ms = turn.now_ms - member.heard_ms
     elif kind == MemberChange.LEFT:
@@ -81,8 +83,9 @@ def removed(
 
 
 def assigned(shard: GroupTable, group: Group, turn: Turn) -> None:
-    """The group is stable or empty. Its rebalance ends, unless partitions still wait for a second
-    round of the cooperative protocol, or for an absent member."""
+    """Trace the new assignment of a group that has become stable or empty. Its rebalance ends,
+    unless partitions still wait for a second round of the cooperative protocol, or for an absent
+    member."""
     handovers = handovers_of(group)
     count, is_over = 0, True
     gains = []
@@ -106,7 +109,8 @@ def assigned(shard: GroupTable, group: Group, turn: Turn) -> None:
 
 
 def _stop(member: ClassicMember, at_ms: int, kept: Iterable[TopicPartition] = ()) -> None:
-    """The member has read until `at_ms`, and goes on only with the partitions `kept`."""
+    """Record that the member has read until `at_ms`, and goes on only with the partitions
+    `kept`."""
     reads = member.reads
     if reads is None:
         reads = _read(member.group, consumer_protocol.decode_assignment, member.assignment)

@@ -63,10 +63,10 @@ class Markers(msgspec.Struct, eq=False, dict=True):
     raises ApiError, it is called again later."""
     _deadlines: Deadlines
     _decided: dict[str, Decided] = {}
-    """By transactional id."""
+    """The transactions that still need markers, by transactional id."""
     _due: dict[Decided, None] = {}
     _later: dict[Decided, None] = {}
-    """These wait for the next attempt."""
+    """The transactions that wait for the next attempt."""
     _requests: int = 0
     _is_closed: bool = False
 
@@ -80,7 +80,8 @@ class Markers(msgspec.Struct, eq=False, dict=True):
         self._send_due_markers(turn)
 
     def missing(self, id: str) -> frozenset[TopicPartition] | None:
-        """The partitions of a transaction without a marker. None unless it is being ended."""
+        """Return the partitions of a transaction that have no marker yet, or None unless it is
+        being ended."""
         decided = self._decided.get(id)
         return frozenset(decided.unsent | decided.sent) if decided is not None else None
 
@@ -168,7 +169,7 @@ class Markers(msgspec.Struct, eq=False, dict=True):
         self._send_due_markers(turn)
 
     def _complete_or_retry(self, turn: Turn, decided: Decided) -> None:
-        """All requests for this transaction have their responses: complete it, or try again
+        """Complete a transaction whose marker requests all have their responses, or try again
         later."""
         if not decided.unsent:
             try:

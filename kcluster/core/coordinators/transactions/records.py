@@ -40,7 +40,7 @@ def tombstone(id: str, wall_ms: int) -> Record:
 
 
 def restore(value_bytes: bytes) -> Transaction:
-    """Raises CorruptLogError."""
+    """Decode the value of a `__transaction_state` record. Raises CorruptLogError."""
     value = decode_value(value_bytes)
     if not State.EMPTY <= value.transaction_status < State.DEAD:
         raise CorruptLogError(f"{value.transaction_status} is no stored state of a transaction")

@@ -67,7 +67,7 @@ class TransactionSettings(msgspec.Struct, frozen=True):
 
 
 class Entry(msgspec.Struct, eq=False):
-    """A transactional id."""
+    """The state of one transactional id, with its deadline and the request that waits for it."""
 
     transaction: Transaction
     end_offset: int = 0
@@ -78,7 +78,7 @@ class Entry(msgspec.Struct, eq=False):
     """Whether the producer has tried to add partitions to its next transaction. It then knows
     the outcome of the last one."""
     waiting: Callable[[Turn], None] | None = None
-    """See `TransactionShard.when_idle`."""
+    """The callback that waits until the id is idle: see `TransactionShard.when_idle`."""
 
     def wake(self, turn: Turn) -> None:
         tell, self.waiting = self.waiting, None
@@ -102,7 +102,7 @@ class TransactionShard(Shard):
         super().__init__(log, deadlines)
         self.settings = settings
         self.entries: dict[str, Entry] = {}
-        """By transactional id."""
+        """The entry of each transactional id."""
         self.open: dict[str, Entry] = {}
         """The ids whose transaction is not complete."""
         self._image = image
@@ -211,7 +211,8 @@ class TransactionShard(Shard):
         again: Callable[[Turn, TransactionShard, int], None],
         respond: OnProducer,
     ) -> None:
-        """Repeat the request when there is a new producer id. By then the state may be another."""
+        """Repeat the request when there is a new producer id. The state may have changed by
+        then."""
 
         def refuse(later: Turn, error: ErrorCode) -> None:
             respond(later, error, None)
@@ -241,8 +242,8 @@ class TransactionShard(Shard):
         self._write(turn, id, new, done)
 
     def describe(self, id: str) -> Transaction | None:
-        """The state of an id, for users. While a transaction is being ended, it has only those
-        partitions that have no marker yet, as in Kafka."""
+        """Return the state of a transactional id, as users see it. While a transaction is being
+        ended, it has only those partitions that have no marker yet, as in Kafka."""
         entry = self.entries.get(id)
         if entry is None:
             return None
@@ -252,8 +253,8 @@ class TransactionShard(Shard):
         return msgspec.structs.replace(entry.transaction, partitions=missing)
 
     def partitions_of(self, id: str, producer: Producer) -> Set[TopicPartition]:
-        """The partitions in the ongoing transaction of a producer. Raises ApiError, also while the
-        transaction ends, or while more partitions are being added."""
+        """Return the partitions in the ongoing transaction of a producer. Raises ApiError, also
+        while the transaction ends, or while more partitions are being added."""
         found = transaction.check_producer(self._settled(id, producer), producer)
         if found.state in (State.PREPARE_COMMIT, State.PREPARE_ABORT):
             raise ApiError(ErrorCode.CONCURRENT_TRANSACTIONS)
@@ -285,7 +286,8 @@ class TransactionShard(Shard):
         commits: bool,
         new_id: int = -1,
     ) -> None:
-        """The same in version 2 of the protocol: the response has the producer's next epoch."""
+        """Commit or abort the transaction in version 2 of the protocol, whose response has the
+        producer's next epoch. Raises ApiError."""
         if producer.epoch >= transaction.LAST_EPOCH and new_id < 0:
             self._ask_for_id(
                 turn,
@@ -373,7 +375,8 @@ class TransactionShard(Shard):
     # --- decisions ------------------------------------------------------------------------
 
     def _version(self) -> int:
-        """The version of the protocol for what the coordinator does on its own."""
+        """Return the version of the transaction protocol for what the coordinator does on its
+        own."""
         return levels(self._image().features, self.settings.like_kafka).get(TRANSACTION_VERSION, 1)
 
     def _is_pending(self, entry: Entry) -> bool:
@@ -385,8 +388,8 @@ class TransactionShard(Shard):
         return 0 <= producer.id < self._image().fenced_producer_ids_end
 
     def _settled(self, id: str, producer: Producer | None) -> Transaction | None:
-        """The committed state of an id. Raises ApiError while its last record is not committed, and
-        when the producer that makes the request began before a restore."""
+        """Return the committed state of a transactional id. Raises ApiError while its last record
+        is not committed, and when the producer that makes the request began before a restore."""
         if producer is not None and self._is_fenced(producer):
             raise ApiError(ErrorCode.PRODUCER_FENCED)
         entry = self.entries.get(id)
@@ -406,8 +409,8 @@ class TransactionShard(Shard):
         is_end: bool = False,
     ) -> None:
         """Store the next state of an id, if there is one. `done` is called when it is committed.
-        `is_end`: the producer ends its transaction with it. Raises ApiError when nothing was
-        appended. The state is then the one before."""
+        `is_end` says that the producer ends its transaction with it. Raises ApiError when nothing
+        was appended. The state is then the one before."""
         if new is None:
             if done is not None:
                 done(turn, ErrorCode.NONE)
@@ -440,12 +443,13 @@ class TransactionShard(Shard):
         self.log.when_committed(turn, entry.end_offset, committed)
 
     def _complete(self, turn: Turn, id: str, marked: Transaction) -> None:
-        """All partitions of the transaction have their marker. Raises ApiError."""
+        """Store that a transaction is complete, now that all its partitions have their marker.
+        Raises ApiError."""
         assert self.entries[id].transaction is marked, "only this may follow its decision"
         self._write(turn, id, transaction.complete(marked, turn.wall_ms), None)
 
 
 def _passed_ms(turn: Turn) -> int:
-    """The monotonic clock with the jumps of the cluster's clock. If the real time is set forward or
-    back, that ends no transaction."""
+    """Return the time for transaction timeouts: the monotonic clock plus the jumps of the cluster's
+    clock. So setting the real time forward or back ends no transaction."""
     return turn.now_ms + turn.clock.ahead_ms

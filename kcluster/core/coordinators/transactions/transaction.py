@@ -34,7 +34,8 @@ LAST_EPOCH: Final = 32766
 
 
 class State(enum.IntEnum):
-    """The values are those of Kafka's `TransactionState`, as they are stored."""
+    """The state of a transactional id. The values are those of Kafka's `TransactionState`, as they
+    are stored."""
 
     EMPTY = 0
     ONGOING = 1
@@ -94,7 +95,7 @@ TABLE: Final[dict[Event, tuple[State | ErrorCode | None, ...]]] = {
 """The next state, or the error for the client. None when the event changes nothing: a repeated
 EndTxn gets a response without an error.
 
-So is an abort of a transaction to which no partition was added. librdkafka sends it when it does
+So does an abort of a transaction to which no partition was added. librdkafka sends it when it does
 not know whether one was added, because a broker has died. Kafka responds with INVALID_TXN_STATE,
 which is a fatal error there. After a commit, ABORT gets the same error here, because it could
 belong to the committed transaction. ABORT_NEXT cannot: the producer has tried to add partitions
@@ -143,14 +144,15 @@ class Transaction(msgspec.Struct, frozen=True):
 
     @property
     def successor(self) -> Producer:
-        """What the client uses for its next transaction."""
+        """The producer id and epoch that the client uses for its next transaction."""
         if self.next_producer_id >= 0:
             return Producer(self.next_producer_id, 0)
         return self.producer
 
 
 def next_state(event: Event, transaction: Transaction) -> State | None:
-    """Raises ApiError."""
+    """Look up in `TABLE` the state after `event`, or None if nothing changes. Raises ApiError if
+    the event is refused."""
     found = TABLE[event][transaction.state]
     if isinstance(found, ErrorCode):
         raise ApiError(found)
@@ -158,7 +160,7 @@ def next_state(event: Event, transaction: Transaction) -> State | None:
 
 
 def check_producer(transaction: Transaction | None, producer: Producer) -> Transaction:
-    """Raises ApiError unless this is the current producer of the transactional id."""
+    """Raise ApiError unless this is the current producer of the transactional id."""
     if transaction is not None and producer == transaction.successor != transaction.producer:
         # This producer got a new id from EndTxn. Its last transaction has not all markers yet.
         raise ApiError(ErrorCode.CONCURRENT_TRANSACTIONS)
@@ -177,8 +179,8 @@ def initialize(
     wall_ms: int,
     version: int = 1,
 ) -> Transaction | None:
-    """A producer begins to use the id, and fences all earlier ones. An ongoing transaction is
-    aborted first, and the client has to repeat its request.
+    """Return the state after InitProducerId, which fences all earlier producers of the id. An
+    ongoing transaction is aborted first, and the client has to repeat its request.
 
     `expected` is what a producer names that goes on after an error. It must be the current one, so
     that a fenced producer cannot end the transaction of its successor. Returns None when a new
@@ -231,9 +233,12 @@ def end(
     is_next: bool = False,
     is_like_kafka: bool = False,
 ) -> Transaction | None:
-    """The producer commits or aborts its transaction, in version 1 of the protocol. `is_next`: the
-    producer has begun another transaction since the last one was decided. `is_like_kafka`: an
-    abort is refused if no partition was added (Kafka's TransactionCoordinator.endTransaction)."""
+    """Return the state after EndTxn in version 1 of the protocol.
+
+    `is_next` says that the producer has begun another transaction since the last one was decided.
+    With `is_like_kafka`, an abort is refused if no partition was added (Kafka's
+    TransactionCoordinator.endTransaction).
+    """
     old = check_producer(old, producer)
     if is_like_kafka and old.state is State.EMPTY:
         raise ApiError(ErrorCode.INVALID_TXN_STATE)
@@ -244,7 +249,8 @@ def end(
 def end_2(
     old: Transaction | None, producer: Producer, *, commits: bool, wall_ms: int, new_id: int
 ) -> Transaction | None:
-    """The same in version 2. `new_id` is the next producer id if this was the last epoch."""
+    """Return the state after EndTxn in version 2 of the protocol. `new_id` is the next producer id
+    if this was the last epoch."""
     if old is not None and old.previous == producer and old.state >= State.PREPARE_COMMIT:
         next_state(Event.COMMIT_AGAIN if commits else Event.ABORT_AGAIN, old)
         if old.producer.epoch > LAST_EPOCH:
@@ -266,7 +272,7 @@ def end_2(
 
 
 def complete(old: Transaction, wall_ms: int) -> Transaction | None:
-    """All partitions have their markers."""
+    """Return the state of a transaction after all its partitions have got their markers."""
     changes: dict[str, object] = {"partitions": frozenset()}
     if old.next_producer_id >= 0:
         changes |= {
@@ -278,8 +284,8 @@ def complete(old: Transaction, wall_ms: int) -> Transaction | None:
 
 
 def time_out(old: Transaction, wall_ms: int, version: int = 1) -> Transaction | None:
-    """The transaction has lasted for too long. Abort it, and fence its producer. From version 2 of
-    the protocol on, the producer may get the next epoch and go on."""
+    """Return the state that aborts a timed-out transaction and fences its producer. From version 2
+    of the protocol on, the producer may get the next epoch and go on."""
     if next_state(Event.TIME_OUT, old) is None:
         return None
     return _fence(old, wall_ms, version, old.producer if version >= EPOCH_FOR_EACH else None)
@@ -294,8 +300,11 @@ def _enter(
 
 
 def _fence(old: Transaction, wall_ms: int, version: int, heir: Producer | None) -> Transaction:
-    """The markers carry the higher epoch, so that the logs refuse the fenced producer as well.
-    `heir` is the producer that may get this epoch, if there is one."""
+    """Return the state that aborts the transaction with the next producer epoch.
+
+    The markers carry the higher epoch, so that the logs refuse the fenced producer as well. `heir`
+    is the producer that may get this epoch, if there is one.
+    """
     assert old.producer.epoch <= LAST_EPOCH, "no client has a higher epoch"
     return msgspec.structs.replace(
         old,

@@ -35,7 +35,8 @@ class CleanedTransactions:
         """Offsets of the markers whose transactions have records in the log."""
 
     def look(self, header: Header) -> None:
-        """Note a transactional batch. Called for each of them, in order."""
+        """Record a transactional batch, to find the markers that are still needed. Call this for
+        each such batch, in order."""
         producer_id = header[Field.PRODUCER_ID]
         if not header[Field.ATTRIBUTES] & CONTROL:
             self._with_records.add(producer_id)

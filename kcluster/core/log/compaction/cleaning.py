@@ -83,7 +83,8 @@ Operations = Iterator[DiskOperation]
 
 
 def carry_out(files: Files) -> Operations:
-    """Everything that a compactor does: read the job, compact, and write the outcome."""
+    """Yield the disk operations of one compactor run, which reads the job, compacts, and writes the
+    outcome."""
     job = read_job(files)
     try:
         outcome = yield from clean(job, files)
@@ -93,7 +94,8 @@ def carry_out(files: Files) -> Operations:
 
 
 def clean(job: Job, files: Files) -> Generator[DiskOperation, None, CompactionResult]:
-    """Raises CorruptLogError when the log is damaged."""
+    """Yield the disk operations that compact a job's segments, and return the result. Raises
+    CorruptLogError when the log is damaged."""
     return (yield from Cleaning(job, files).run())
 
 
@@ -201,7 +203,8 @@ class Cleaning:
         self.remaining = sorted(self.latest.values())
 
     def _map(self, source: Source, position: int, header: Header) -> int:
-        """Note the keys of one batch. Returns how much memory that takes, in bytes."""
+        """Add the keys of one batch to the offset map. Returns how much memory that takes, in
+        bytes."""
         if (
             not header[Field.RECORD_COUNT]
             or header[Field.ATTRIBUTES] & CONTROL
@@ -277,7 +280,8 @@ class Cleaning:
         return at == len(self.remaining) or self.remaining[at] > last
 
     def _sift(self, header: Header, whole: bytes) -> tuple[bytes | None, int]:
-        """(the remaining batch or None, the number of its records)"""
+        """Remove the obsolete records from a batch. Returns what remains of it, or None, and the
+        number of its records."""
         horizon = (
             header[Field.BASE_TIMESTAMP] if header[Field.ATTRIBUTES] & DELETE_HORIZON else None
         )
@@ -306,7 +310,8 @@ class Cleaning:
         return with_records(header, parts, new_horizon), count
 
     def _sift_marker(self, header: Header, whole: bytes) -> tuple[bytes | None, int]:
-        """(the control batch or None, the number of its records)"""
+        """Decide whether a control batch stays. Returns the batch or None, and the number of its
+        records."""
         base_offset, attributes = header[Field.BASE_OFFSET], header[Field.ATTRIBUTES]
         if (
             not attributes & TRANSACTIONAL
@@ -323,7 +328,8 @@ class Cleaning:
         return None, 0
 
     def _kept(self, base_offset: int, walked: list[Walked], is_over: bool) -> list[Walked]:
-        """The records that stay. `is_over` means that the batch's tombstones have expired."""
+        """Return the records that compaction keeps. `is_over` means that the batch's tombstones
+        have expired."""
         latest, kept = self.latest, []
         for record in walked:
             _, _, _, offset_delta, key, has_value = record
@@ -335,7 +341,7 @@ class Cleaning:
 
 
 def _without_records(header: Header) -> bytes:
-    """An empty batch with the same offsets and the same data of the producer."""
+    """Build an empty batch with the offsets and the producer data of `header`."""
     return empty_batch(
         header[Field.BASE_OFFSET],
         last_offset_of(header),
@@ -374,7 +380,7 @@ class Output:
         self._job = job
         self._files = files
         self.segment = Segment(files, job.directory, base_offset, config, job.wall_ms)
-        """Used only to build the indexes."""
+        """A segment in memory, which is used only to build the indexes."""
         self.paths = cleaned_paths(job.directory, base_offset)
         self.waiting_bytes = 0
         self.joined = False
@@ -458,7 +464,8 @@ class Output:
 
 
 class Nobody:
-    """The owner of appends in a compactor, where errors are reported in another way."""
+    """A placeholder for the owner of appends in a compactor, which reports errors in another
+    way."""
 
     def written(self, turn: Turn, append: Append) -> None:
         raise AssertionError("a compactor has no turns")

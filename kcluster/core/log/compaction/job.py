@@ -32,14 +32,14 @@ class Source(msgspec.Struct, frozen=True):
 
     base_offset: int
     end_offset: int
-    """Exclusive."""
+    """The exclusive end offset."""
     size: int
-    """In bytes."""
+    """The size in bytes."""
 
 
 class Job(msgspec.Struct, frozen=True):
     number: int
-    """Each job of a broker process has another number."""
+    """Identifies the job among those of one broker process."""
     directory: str
     sources: list[Source]
     """Consecutive segments, from the start of the log."""
@@ -93,7 +93,8 @@ class CompactionResult(msgspec.Struct, frozen=True):
 
 
 def cleaned_paths(directory: str, base_offset: int) -> tuple[str, str, str]:
-    """Paths of the offset index, the time index and the log, in the order of their renaming."""
+    """Return the paths of the `.cleaned` offset index, time index and log, in the order of their
+    renaming."""
     return (
         f"{directory}/{file_name(base_offset, INDEX)}{CLEANED}",
         f"{directory}/{file_name(base_offset, TIME_INDEX)}{CLEANED}",
@@ -106,12 +107,14 @@ def encode(value: Job | CompactionResult) -> bytes:
 
 
 def read_job(files: Files) -> Job:
-    """Raises CorruptLogError."""
+    """Read the compactor's job from its file. Raises CorruptLogError if that is missing or
+    damaged."""
     return _read(files, JOB_FILE, msgspec.msgpack.Decoder(Job))
 
 
 def read_outcome(files: Files) -> CompactionResult:
-    """Raises CorruptLogError when the file is missing or damaged."""
+    """Read the result of a compaction from its file. Raises CorruptLogError if that is missing or
+    damaged."""
     return _read(files, OUTCOME_FILE, msgspec.msgpack.Decoder(CompactionResult))
 
 

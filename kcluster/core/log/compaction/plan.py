@@ -64,8 +64,8 @@ class Plan(NamedTuple):
 
 
 def plan(log: PartitionLog, turn: Turn) -> Plan | None:
-    """The plan for one log; None when there is nothing to compact now. Starts a sync if a segment
-    waits for one. Raises CorruptLogError."""
+    """Choose the segments of one log to compact. Returns None when there is nothing to compact now.
+    Starts a sync if a segment waits for one. Raises CorruptLogError."""
     if not log.config.is_compacted or log.failure or log.swap is not None:
         return None
     first_dirty = max(log.first_dirty_offset, log.chain.bases[0])

@@ -49,7 +49,7 @@ class Swap:
     def __init__(
         self, log: LogState, outcome: CompactionResult, sources: Sequence[Segment]
     ) -> None:
-        """`sources` are the original segments."""
+        """Create the swap for a finished compaction. `sources` are the original segments."""
         self.stage = Stage.PREPARING
         self.outcome = outcome
         self._log = log
@@ -59,7 +59,8 @@ class Swap:
     # --- prepare --------------------------------------------------------------------------
 
     def prepare(self, turn: Turn) -> None:
-        """Begin. If the log has changed since the job started, cancel the compaction."""
+        """Rename the compacted files to `*.swap` and sync them. If the log has changed since the
+        job started, cancel the compaction instead."""
         log = self._log
         assert log.swap is None
         if log.failure or not all(self._fits(group) for group in self.outcome.groups):
@@ -94,7 +95,7 @@ class Swap:
         )
 
     def _paths(self, group: SegmentGroup) -> list[str]:
-        """Final paths of the new segment: offset index, time index, log."""
+        """Return the final paths of a new segment's offset index, time index and log."""
         cleaned = cleaned_paths(self._log.directory, group.base_offset)
         return [path.removesuffix(CLEANED) for path in cleaned]
 
@@ -102,7 +103,8 @@ class Swap:
         return self._log.chain.locate(group.base_offset)
 
     def cancel(self, turn: Turn) -> None:
-        """The log is about to remove or truncate segments, so the result cannot be used."""
+        """Give up the compaction and delete its files, because the log is about to remove or
+        truncate segments."""
         if self.stage in (Stage.PREPARING, Stage.READY, Stage.FAILED):
             for group in self.outcome.groups:
                 # The log comes first: recovery looks for it, and ignores indexes without a log.
@@ -112,7 +114,7 @@ class Swap:
         self._log.swap = None
 
     def synced(self, event: Synced) -> bool:
-        """Returns whether the event belongs to this compaction."""
+        """Handle the end of a sync. Returns whether it belongs to this compaction."""
         if event.token not in self._tokens:
             return False
         self._tokens.discard(event.token)
@@ -143,7 +145,7 @@ class Swap:
                 turn.rename(path + SWAP, path)
 
     def replaced(self, turn: Turn) -> None:
-        """The files are renamed. Now change the segments in memory."""
+        """Replace the segments in memory, now that their files are renamed."""
         assert self.stage is Stage.REPLACING
         log = self._log
         if log.failure:

@@ -40,7 +40,8 @@ class RecoveredEpochs:
         self._last_entry = self.cache.entries()[-1] if self.cache.epochs else (-1, -1)
 
     def rebuild(self, segment: Segment) -> None:
-        """The cache does not match the last batch of `segment`: compute its epochs from batches."""
+        """Compute the epochs of `segment` from its batches, because the cache does not match its
+        last batch."""
         self.cache.truncate_from_end(segment.base_offset)
         last_epoch = 0
         for position, header in segment.headers(0, segment.written_size):
@@ -52,7 +53,8 @@ class RecoveredEpochs:
                 self.cache.assign(last_epoch, header[Field.BASE_OFFSET])
 
     def finish(self, log: LogState) -> list[DiskOperation]:
-        """Give the epochs to the log, whose end is known now. Returns how to correct the file."""
+        """Give the epochs to the log, whose end is known now. Returns the disk operations that
+        correct the file."""
         cache, end_offset = self.cache, log.log_end_offset
         cache.truncate_from_end(end_offset, keeps_start=True)
         epoch, start = self._last_entry

@@ -31,18 +31,19 @@ class LogFiles:
         return f"{self._directory}/{name}"
 
     def offsets(self, suffix: str) -> list[int]:
-        """The offsets in the names of the files with this suffix, ascending."""
+        """Return the offsets in the names of the files with this suffix, ascending."""
         stems = (name[: -len(suffix)] for name in self.names if name.endswith(suffix))
         return sorted(int(stem) for stem in stems if len(stem) == OFFSET_DIGITS and stem.isdigit())
 
     def delete(self, name: str) -> None:
-        """It is no error if there is no such file."""
+        """Schedule the deletion of a file, if it exists."""
         if name in self.names:
             self.names.discard(name)
             self.operations.append(Delete(self.path(name)))
 
     def delete_segment(self, base_offset: int) -> None:
-        """The log file is the last, because the indexes refer to it."""
+        """Schedule the deletion of a segment's files. The log file is the last, because the indexes
+        refer to it."""
         for suffix in (INDEX, TIME_INDEX, TXN_INDEX, LOG):
             self.delete(file_name(base_offset, suffix))
 
@@ -81,7 +82,7 @@ class LogFiles:
             self._renamed[path] = path + SWAP
 
     def _end_of_swap(self, path: str, base_offset: int) -> int:
-        """The exclusive end offset of a compacted file; -1 if the file is incomplete."""
+        """Return the exclusive end offset of a compacted file, or -1 if the file is incomplete."""
         end_offset = -1
         try:
             span = 0, self._disk.size(path)
@@ -98,8 +99,8 @@ class LogFiles:
 
 
 class Renamed:
-    """`Files` after the renames in `moved`, {new path: current path}. An empty current path means
-    that the file will be deleted."""
+    """A view of `Files` as they will be after the renames in `moved`, {new path: current path}. An
+    empty current path means that the file will be deleted."""
 
     def __init__(self, files: Files, moved: dict[str, str]) -> None:
         self._files = files

@@ -170,7 +170,8 @@ class Recovery:
         return segment
 
     def _recover_segments(self, segments: list[Segment]) -> list[Segment]:
-        """Returns the segments that are kept, with their ends. The last one is active."""
+        """Find the end of each segment, and cut the log before the first problem. Returns the
+        segments that are kept; the last one is active."""
         kept: list[Segment] = []
         expected = segments[0].base_offset
         for number, segment in enumerate(segments):

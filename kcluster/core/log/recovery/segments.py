@@ -16,7 +16,8 @@ from kcluster.wire.records.batch_header import Field, last_offset_of, size_of
 
 
 def trust(segment: Segment, epochs: RecoveredEpochs, repairs: list[str]) -> CorruptLogError | None:
-    """Read only the headers from the last index entry on. Compare the last epoch with the cache."""
+    """Find the end of a trusted segment by reading only the headers from the last index entry on.
+    The last epoch is compared with the cache."""
     indexes = segment.indexes
     problem: CorruptLogError | None = None
     size = segment.written_size
@@ -53,8 +54,8 @@ def trust(segment: Segment, epochs: RecoveredEpochs, repairs: list[str]) -> Corr
 
 
 def _last_entry_position(segment: Segment) -> int:
-    """Position of the batch that the last entry of the offset index refers to: 0 without an entry,
-    and -1 if the entry is wrong."""
+    """Return the position of the batch that the last entry of the offset index refers to: 0 without
+    an entry, and -1 if the entry is wrong."""
     if not segment.indexes.has_files:
         return 0
     files, path = segment.files, segment.indexes.offset_path
@@ -74,7 +75,7 @@ def _last_entry_position(segment: Segment) -> int:
 
 
 def scan(segment: Segment, epochs: RecoveredEpochs, recovery_point: int) -> CorruptLogError | None:
-    """Check all batches, and build indexes and epochs."""
+    """Check all batches of a segment, and rebuild its indexes and its leader epochs."""
     size = segment.written_size
     segment.clear()
     cache = epochs.cache

@@ -1,6 +1,6 @@
-"""The judges compare what a load has sent with what the replicas hold and the readers received.
+"""These checkers compare what a load has sent with what the replicas hold and the readers received.
 
-load          gives a finished load to the judges, and builds its report: begin here
+load          gives a finished load to the checkers, and builds its report: begin here
 replicas      reads the batches of each replica
 records       finds lost, duplicated and reordered records
 transactions  checks what consumers with read_committed received

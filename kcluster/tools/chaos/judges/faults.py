@@ -24,16 +24,16 @@ ENDS: Final = ("Ready", "Removed", "Resumed", "FaultHealed", "FaultEnded")
 
 
 class Fault(msgspec.Struct, frozen=True):
-    """Something that was broken."""
+    """A period during a load in which a process, a link or a disk had a fault."""
 
     subject: str
-    """Such as "broker 2" or "link 1-2"."""
+    """What had the fault, such as "broker 2" or "link 1-2"."""
     text: str
     """What was wrong, such as "paused" or "down: SIGKILL by kill-broker"."""
     begin_ms: int
-    """Negative if it began before the load."""
+    """When the fault began, in ms since the start of the load. Negative if it began earlier."""
     end_ms: int | None
-    """None if it had not ended when the load ended."""
+    """When the fault ended, or None if it outlasted the load."""
     times: int = 1
     """How many faults of the same subject it stands for."""
     kind: str = ""
@@ -48,8 +48,9 @@ class Fault(msgspec.Struct, frozen=True):
 def faults_during(
     events: Iterable[ClusterEvent], begun_ms: int, until_ms: int, clock: Clock
 ) -> list[Fault]:
-    """Processes that did not run, and faults that commands have set. `begun_ms` is the beginning of
-    the load by the wall clock, and `until_ms` its end in ms after that."""
+    """Return the periods in which processes did not run, and the faults that commands have set.
+    `begun_ms` is the beginning of the load by the wall clock, and `until_ms` its end in ms after
+    that."""
     histories = ProcessHistories(clock)
     open_: dict[object, Fault] = {}
     found: list[Fault] = []
@@ -104,8 +105,8 @@ def faults_during(
 
 
 def effect_ms(events: Iterable[ClusterEvent], started_ms: int) -> int:
-    """When a command that started at `started_ms` took effect, by the wall clock: the first begin
-    of a fault since then, or else the first end. `started_ms` if there was neither."""
+    """Return when a command that started at `started_ms` took effect, by the wall clock: the first
+    begin of a fault since then, or else the first end. `started_ms` if there was neither."""
     since = [event for event in events if event.at_ms >= started_ms]
     for names in (BEGINS, ENDS):
         if times := [event.at_ms for event in since if event.event in names]:

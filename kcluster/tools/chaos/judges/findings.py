@@ -78,9 +78,9 @@ class Finding(msgspec.Struct, frozen=True):
 
     anomaly: str
     partition: int
-    """-1 if it is not about a single partition."""
+    """The partition's index, or -1 if the anomaly is not about a single partition."""
     first_offset: int
-    """-1 if the offsets are not known."""
+    """The offset of the first record, or -1 if the offsets are not known."""
     last_offset: int
     records: int
     brokers: list[int]
@@ -146,8 +146,8 @@ def find(
 
 
 def without_promise(events: Iterable[ClusterEvent], topic: str, begun_ms: int) -> frozenset[int]:
-    """The partitions that had an election after which records may be missing, whatever the producer
-    does."""
+    """Return the partitions that had an election after which records may be missing, whatever the
+    producer does."""
     return frozenset(
         event.partition
         for event in events
@@ -162,7 +162,7 @@ def _is_damage(event: ClusterEvent) -> bool:
 
 class _Cause(NamedTuple):
     chain: tuple[str, ...] = ()
-    """Empty if it is not known."""
+    """The causes, the nearest first. Empty if they are not known."""
     is_event: bool = False
     """Whether it is a single event, to which all these records belong."""
 
@@ -241,8 +241,9 @@ class _Causes:
         return _Cause((used,)) if used and not found.chain else found
 
     def _obstacles(self, begun: Leadership, run: Run) -> Iterator[Fault]:
-        """The faults that may have kept the records from the new leader, or the election from the
-        old one. Those that have caused the election are left out, because its causes name them."""
+        """Yield the faults that may have kept the records from reaching the new leader, or the old
+        leader from learning of the election. Faults that caused the election are left out, because
+        its causes name them."""
         elected_ms, old = begun.at_ms - self.begun_ms, begun.leader_before
         for fault in self._active(min(run.at_ms, elected_ms), max(run.last_ms, elected_ms)):
             if part := parse_fault(fault.kind, fault.target):
@@ -256,7 +257,8 @@ class _Causes:
                 yield fault
 
     def _shorter(self, offset: int, acknowledged_ms: int) -> Leadership | None:
-        """The leadership that has removed the record from the log."""
+        """Return the leadership whose shorter log removed the record at `offset`, if there is
+        one."""
         begun = self.leaderships
         next_ = bisect_left(begun, acknowledged_ms, key=attrgetter("at_ms"))
         # The client may have read the acknowledgement only after the election.
@@ -278,13 +280,13 @@ class _Causes:
         return _Cause((late, fault) if fault else (late,))
 
     def _active(self, from_ms: int, to_ms: int) -> Iterator[Fault]:
-        """The faults that were active at any time in between, the oldest first."""
+        """Yield the faults that were active at any time between the two times, the oldest first."""
         for fault in self.faults:
             if fault.begin_ms <= to_ms and (fault.end_ms is None or fault.end_ms >= from_ms):
                 yield fault
 
     def _damage(self, brokers: Sequence[int]) -> _Cause:
-        """What these brokers have reported about their logs."""
+        """Return the log damage that one of these brokers has reported, as a cause."""
         for event in self.damages:
             if event.process in brokers:
                 return _Cause((f"broker {event.process} reported", event.text), is_event=True)
@@ -292,13 +294,13 @@ class _Causes:
 
 
 def _named(faults: Iterable[Fault]) -> str:
-    """The newest NAMED_MAX different faults as one text."""
+    """Describe the newest NAMED_MAX different faults in one string."""
     texts = [*dict.fromkeys(f"{fault.subject} {fault.text}" for fault in faults)]
     return "; ".join(texts[-NAMED_MAX:])
 
 
 def _describe(begun: Leadership) -> str:
-    """The beginning of a leadership, which has removed records from the log."""
+    """Describe an election that removed records from the log."""
     elected = f"broker {begun.leader} was elected"
     match begun.source:
         case "unclean":

@@ -4,7 +4,7 @@
         ...                                  # the program runs
     find_hazards(cluster, watch)
 
-Only clients on TCP are judged, so kcluster's own load and commands cause no hazard.
+Only clients on TCP are checked, so kcluster's own load and commands cause no hazard.
 """
 
 from __future__ import annotations
@@ -36,8 +36,8 @@ CONNECTIONS_MAX: Final = 10_000
 """How many connections a watch keeps: the first ones."""
 SINGLE_USES: Final = 10
 SINGLE_USES_PER_BROKER: Final = 4
-"""So many connections with one record each show a new producer for each record. One producer may
-have such a connection to each broker."""
+"""This many connections with one record each show that a program creates a new producer for each
+record. One producer may have such a connection to each broker."""
 RECORDS_MAX: Final = 50_000
 """About how many keys of a topic are compared: the first ones of each partition."""
 BATCH_BYTES_MAX: Final = 64 << 20
@@ -55,14 +55,15 @@ class Hazard(msgspec.Struct, frozen=True):
 
 
 class ClientWatch:
-    """Collects the producers of a cluster during a `with` block. What the cluster had when this
-    object was made is not held against the program."""
+    """Collects the producers of a cluster during a `with` block. Records and commits that existed
+    when this object was created are ignored."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self.since_ms = clock.monotonic_ns() // 1_000_000
         self.connections: dict[tuple[int, int, int], ClientConnection] = {}
-        """By the broker's id, the connection's number, and the time of its first record."""
+        """The producers' connections, by broker id, connection number, and time of the first
+        record."""
         self.ends: dict[TopicPartition, int] = {}
         self.commits: set[Hazard] = set()
         with contextlib.suppress(KclusterError):
@@ -91,8 +92,9 @@ class ClientWatch:
 
 
 def find_hazards(cluster: Cluster, watch: ClientWatch | None = None) -> list[Hazard]:
-    """The hazards since `watch` was made. Without one, those since the start of the cluster, as
-    far as its running brokers remember their connections."""
+    """Return the risky client behaviour, such as acks=0, that was seen since `watch` was created.
+    Without `watch`, look back to the start of the cluster, as far as its running brokers remember
+    their connections."""
     found: list[Hazard] = []
     try:
         for hazard in _hazards(cluster, watch):
@@ -131,7 +133,8 @@ def _hazards(cluster: Cluster, watch: ClientWatch | None) -> Iterator[Hazard]:
 
 
 def of_writers(topic: str, writers: list[tuple[int, ClientConnection]]) -> Iterator[Hazard]:
-    """The hazards of the connections that have written to a topic, each with its broker's id."""
+    """Yield the risky settings and habits of the connections that wrote to a topic. `writers` has
+    each connection with its broker's id."""
     for acks, when in (0, "does not learn of refused records"), (1, "loses records with a leader"):
         if client := next((each for _, each in writers if each.acks == acks), None):
             text = f"{client_text(client)} writes to {topic} with acks={acks}, so it {when}"
@@ -166,7 +169,8 @@ def _partitions(admin: Admin, names: list[str] | None) -> list[TopicPartition]:
 def _key_in_two_partitions(
     admin: Admin, topic: str, begins: dict[TopicPartition, int], deadline: float
 ) -> Iterator[Hazard]:
-    """Yields at most one hazard. The records before `begins` are left out."""
+    """Yield a hazard for the first key that is found in two partitions of the topic. Records before
+    the offsets in `begins` are skipped."""
     partitions = _partitions(admin, [topic])
     if len(partitions) < 2:
         return
@@ -183,7 +187,8 @@ def _key_in_two_partitions(
 
 
 def _keys(admin: Admin, tp: TopicPartition, at: int, end: int, deadline: float) -> Iterator[bytes]:
-    """Empty keys are left out, because librdkafka gives them a random partition."""
+    """Yield the keys of the records from offset `at` to `end` (exclusive). Empty keys are skipped,
+    because librdkafka gives them a random partition."""
     reader = BatchReader()
     while at < end and clock.monotonic() < deadline:
         batches = admin.do(reader.read(FetchPosition(tp, at))).batches

@@ -1,4 +1,4 @@
-"""Judges a load that has finished: reads its replicas, asks the judges, and builds the report.
+"""Checks a load that has finished: reads its replicas, runs the checkers, and builds the report.
 
 replicas --> records.py -------.
 readers  --> transactions.py --+--> Verdict --> findings, with the journal --> Report
@@ -98,8 +98,9 @@ class FinishedLoad:
 def judge_load(
     load: FinishedLoad, admin: Admin | None, last_ms: int, *, has_program: bool
 ) -> Report:
-    """`admin` fetches the replicas of a cluster that is not local; it is None if no broker can be
-    reached. The report counts the faults until the wall clock time `last_ms`, inclusive."""
+    """Check a finished load for anomalies, and return its report. `admin` fetches the replicas of a
+    cluster that is not local; it is None if no broker can be reached. The report counts the faults
+    until the wall clock time `last_ms`, inclusive."""
     plan, settings, cluster = load.plan, load.settings, load.local_cluster
     judge = Judge(load.workload, load.streams, plan.acks)
     verdict = judge.verdict
@@ -131,7 +132,7 @@ def judge_load(
     notes = [*load.notes]
     if (left_out := len(found) - FINDINGS_MAX) > 0:
         notes.append(f"{counted(left_out, 'place')} with fewer records are not listed")
-    # Transactions and share groups have judges of their own, which know what readers received.
+    # Transactions and share groups have checkers of their own, which know what readers received.
     has_unchecked = verdict.expired_unread > 0 and not plan.has_transactions and share is None
     if has_unchecked:
         unread = counted(verdict.expired_unread, "record")
@@ -209,7 +210,8 @@ def _judge_replicas(
 def _judge_share_group(
     load: FinishedLoad, judge: Judge, tokens: list[Sequence[int]]
 ) -> ShareCounts | None:
-    """`tokens` has the records that the group had to deliver, by partition."""
+    """Check the deliveries of the load's share group, if it has one. `tokens` identifies the
+    records that the group had to deliver, by partition."""
     if (share := load.share) is None:
         return None
     from kcluster.tools.chaos.judges.share_groups import Log, check  # noqa: PLC0415 - only for --share

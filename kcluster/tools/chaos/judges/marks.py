@@ -12,8 +12,8 @@ from kcluster.tools.chaos.judges.findings import Finding
 from kcluster.wire.bus.events import ClusterEvent
 
 SLOTS: Final = 300
-"""The time of a load is divided into so many parts. What is of one type and in one part becomes a
-single `Mark`."""
+"""The duration of a load is divided into this many slots. Events of one type in one slot become a
+single `TimelineMark`."""
 
 REACTIONS: Final = ("election", "isr")
 """Types of events that show how the cluster has reacted."""
@@ -22,8 +22,8 @@ ANOMALY: Final = "anomaly"
 
 
 class Mark(msgspec.Struct, frozen=True):
-    """Something on the time line: elections, changes of ISRs, or anomalies that are close to each
-    other."""
+    """A point on a report's timeline, for elections, ISR changes or anomalies that are close in
+    time."""
 
     at_ms: int
     type: str
@@ -31,7 +31,7 @@ class Mark(msgspec.Struct, frozen=True):
     acknowledgement of its first record."""
     events: int
     text: str
-    """That of the first one."""
+    """The description of the first event."""
 
 
 def marks_of(
@@ -41,7 +41,7 @@ def marks_of(
     begun_ms: int,
     until_ms: int,
 ) -> list[Mark]:
-    """The marks of the topic."""
+    """Return the topic's elections, ISR changes and anomalies as points on the load's timeline."""
     slot_ms = until_ms // SLOTS + 1
     found: dict[tuple[int, str], Mark] = {}
     reactions = (

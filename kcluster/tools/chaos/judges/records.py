@@ -56,19 +56,19 @@ def is_promised(name: str, acks: int, *, is_idempotent: bool) -> bool:
 
 @dataclass(slots=True)
 class Replica:
-    """A replica to check. The `Judge` sets `records`, `end_offset` and `problem`."""
+    """A replica to check. The `RecordChecker` sets `records`, `end_offset` and `problem`."""
 
     broker: int
     batches: Iterable[Batch] = ()
-    """From the log start to the high watermark. If the replica is not in sync, to the high
-    watermark that it knows itself."""
+    """The batches from the log start to the high watermark. If the replica is not in sync, to the
+    high watermark that it knows itself."""
     is_in_sync: bool = True
     records: int = 0
     """Number of records of the load."""
     end_offset: int = -1
     """Exclusive end of the part that was read; -1 if nothing was read."""
     problem: str = ""
-    """Why it was not read to its end; "" if it was."""
+    """Why the replica was not read to its end, or "" if it was."""
 
 
 class _BatchHeaders:
@@ -145,8 +145,6 @@ def check_jumps(verdict: Verdict, workload: Workload, tp: TopicPartition, seen: 
 
 
 class _Partition:
-    """Checks one partition."""
-
     def __init__(
         self, judge: Judge, tp: TopicPartition, begin_offset: int, log_start_offset: int
     ) -> None:
@@ -167,7 +165,7 @@ class _Partition:
         self.expired: array[int] = array("q")
         """Tokens that the readers received below the log start, by offset from `begin` on."""
         self.headers = _BatchHeaders()
-        """Of the same replica."""
+        """The batch headers of the first replica that could be read."""
         self.first_broker = -1
         self.equal: list[int] = []
         """In-sync replicas that are identical to the first one, which is one of them."""
@@ -307,7 +305,7 @@ class _Partition:
         has_unread = len(self.expired) < self.log_start - self.begin or EMPTY in self.expired
 
         def add(name: str, offset: int, what: str) -> None:
-            """Add an anomaly of the record at which the loop stands."""
+            """Add an anomaly of the loop's current record."""
             text = f"{where}: record {sequence} of key {key} {what}"
             self.verdict.add(name, text, here.at(offset, sends.settled_ms[sequence]))
 

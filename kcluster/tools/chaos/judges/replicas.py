@@ -87,8 +87,8 @@ class _Segment:
 
 
 def from_files(directory: Path, end_offset: int | None) -> Iterator[Batch]:
-    """Yields the batches in a partition's directory that begin below `end_offset`, or all if it is
-    None. Nothing if the directory is missing. CorruptLogError at the first damaged batch."""
+    """Yield the batches in a partition's directory that begin below `end_offset`, or all if it is
+    None. A missing directory has no batches. Raises CorruptLogError at the first damaged batch."""
     expected = -1
     for path in sorted(directory.glob("*.log")):
         if not path.stem.isdecimal():
@@ -137,8 +137,8 @@ def from_broker(
     end_offset: int,
     behind_s: float = BEHIND_S,
 ) -> Iterator[Batch]:
-    """Yields the batches of a broker's replica, which may be a follower. Unreadable if the broker
-    refuses, or returns no new records for `behind_s`."""
+    """Yield the batches of a broker's replica, which may be a follower. Raises UnreadableReplica if
+    the broker refuses, or returns no new records for `behind_s`."""
     offset = begin_offset
     deadline = time.monotonic() + behind_s
     while offset < end_offset:

@@ -24,9 +24,9 @@ from kcluster.tools.chaos.load.workload import sequence_of
 from kcluster.tools.chaos.reports.report import ShareCounts
 
 RELEASED_ONCE: Final = 50
-"""One of so many records is released at its first delivery."""
+"""One in this many records is released at its first delivery."""
 RELEASED_ALWAYS: Final = 500
-"""One of so many records is released at each delivery, so that it reaches the limit."""
+"""One in this many records is released at each delivery, so that it reaches the delivery limit."""
 
 
 def is_always_released(token: int) -> bool:
@@ -40,13 +40,14 @@ def is_released(token: int, delivery_count: int) -> bool:
 
 
 class Log(NamedTuple):
-    """A partition at the end of the load."""
+    """The records and offsets of a partition at the end of the load."""
 
     tokens: Sequence[int]
-    """By offset, from the beginning of the load on. With transactions, only committed records."""
+    """The token of each record by offset, from the beginning of the load on. With transactions,
+    only committed records."""
     log_start_offset: int
     start_offset: int
-    """That of the group."""
+    """The start offset of the share group."""
 
 
 def check(
@@ -77,7 +78,8 @@ def check(
 
 
 def _outcome(own: PartitionDeliveries, log: Log, index: int, limit: int) -> str | None:
-    """The field of `ShareCounts` that counts this record; None if it was archived early."""
+    """Return the name of the field of `ShareCounts` that counts this record, or None if the record
+    was archived early."""
     if own.confirmed[index]:
         return "accepted"
     if own.begin_offset + index >= log.start_offset:

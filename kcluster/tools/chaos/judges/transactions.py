@@ -1,7 +1,7 @@
 """Compares the transactions of a load with what consumers with read_committed received.
 
-    writers --> History: the outcome of each transaction, and which records it has
-    readers --> Seen:    the records that were received
+    writers --> TransactionHistory: the outcome of each transaction, and which records it has
+    readers --> ConsumedRecords: the records that were received
                          both --> `check` --> anomalies, by name
 
 The names of the anomalies are those in `judge`, and these two:
@@ -54,12 +54,12 @@ class History:
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """What consumers received."""
+    """The records that one set of read_committed consumers received."""
 
     who: str
-    """Who they are, for messages."""
+    """The name of these consumers in messages."""
     seen: Sequence[Seen]
-    """By partition."""
+    """The received records of each partition."""
     is_drained: bool
     """Whether they have read up to the high watermark, so that a missing record is an anomaly."""
 
@@ -93,7 +93,7 @@ def check(
 
 
 class _Reading:
-    """Checks one reading."""
+    """Compares what one set of consumers received with the outcomes of the transactions."""
 
     def __init__(
         self, verdict: Verdict, workload: Workload, histories: Sequence[History], reading: Reading
@@ -162,7 +162,7 @@ class _Reading:
         return missing
 
     def _describe(self, writer: int, number: int) -> str:
-        """How many records of a transaction were received in each partition."""
+        """Describe how many records of a transaction were received in each partition."""
         history, parts = self._histories[writer], []
         for partition, transactions in enumerate(history.transactions):
             received = self._received[self._workload.stream(writer, partition)]

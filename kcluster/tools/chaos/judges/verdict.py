@@ -1,4 +1,4 @@
-"""The anomalies that the judge has found, with the places where they are.
+"""The anomalies that the checkers have found, with the places where they are.
 
 A `Run` stands for records at neighbouring offsets, so thousands of lost records take little memory.
 """
@@ -19,7 +19,7 @@ class Place(NamedTuple):
 
     partition: int = -1
     offset: int = -1
-    """That of the acknowledgement for a lost record, and otherwise that in the log."""
+    """The offset in the log. For a lost record, it is the offset in the acknowledgement."""
     brokers: tuple[int, ...] = ()
     """The replicas that have the anomaly, if it is about replicas."""
     at_ms: int = -1
@@ -28,7 +28,7 @@ class Place(NamedTuple):
     """For a duplicate: the offset of the first copy."""
 
     def at(self, offset: int, at_ms: int = -1, first_copy: int = -1) -> Place:
-        """Another offset of the same replicas."""
+        """Return the location of another offset on the same replicas."""
         return Place(self.partition, offset, self.brokers, at_ms, first_copy)
 
 
@@ -40,9 +40,9 @@ class Run:
     last_offset: int
     records: int
     at_ms: int
-    """That of the first record."""
+    """When the first record was acknowledged."""
     last_ms: int
-    """That of the last one."""
+    """When the last record was acknowledged."""
     first_copy: int
 
 
@@ -52,7 +52,7 @@ Key = tuple[str, int, tuple[int, ...]]
 
 @dataclass(slots=True)
 class Verdict:
-    """The result for all partitions that have been checked so far."""
+    """The anomalies and record counts of all partitions that have been checked so far."""
 
     anomalies: Anomalies = field(default_factory=Anomalies)
     runs: dict[Key, list[Run]] = field(default_factory=dict)
@@ -65,7 +65,7 @@ class Verdict:
     expired: int = 0
     """Acknowledged records below the log start, which retention has deleted."""
     expired_unread: int = 0
-    """Those of them that no reader has received. They may have been lost before they expired."""
+    """Expired records that no reader has received. They may have been lost before they expired."""
     _runs: int = 0
 
     def add(self, name: str, example: str, place: Place = Place()) -> None:  # noqa: B008 - immutable

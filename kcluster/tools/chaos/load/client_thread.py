@@ -30,7 +30,7 @@ class ClientThread(threading.Thread):
         self.breaks = 0
         """How often the client was replaced after an error."""
         self.problem = ""
-        """The last of these errors."""
+        """The last error that made the thread replace its client."""
         self.crash = ""
         """The exception that ended the thread; "" if there was none."""
 

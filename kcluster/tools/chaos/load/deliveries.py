@@ -16,7 +16,8 @@ BYTE_MAX: Final = 255
 
 
 class PartitionDeliveries:
-    """The arrays have one entry for each offset from `begin_offset` on, as far as one is needed."""
+    """What the members of a share group saw of one partition. The arrays have one entry for each
+    offset from `begin_offset` on, and grow on demand."""
 
     def __init__(self, begin_offset: int, offsets_max: int) -> None:
         self.begin_offset = begin_offset
@@ -35,7 +36,7 @@ class PartitionDeliveries:
         record."""
 
     def indexes(self, first_offset: int, last_offset: int) -> range:
-        """The entries of these offsets, which are added if they do not exist."""
+        """Return the array indexes of these offsets, and grow the arrays if they are too short."""
         end = min(last_offset + 1 - self.begin_offset, self.offsets_max)
         if (missing := end - len(self.counts)) > 0:
             for each in (self.counts, self.acceptances, self.confirmed, self.came_again):
@@ -45,13 +46,14 @@ class PartitionDeliveries:
 
 class Deliveries:
     def __init__(self, begin_offsets: Sequence[int], offsets_max: int) -> None:
-        """Only the first `offsets_max` offsets of each partition are kept."""
+        """Track the first `offsets_max` offsets of each partition, counted from `begin_offsets`."""
         self.partitions = [PartitionDeliveries(begin, offsets_max) for begin in begin_offsets]
         self._moment = 0
         self._lock = threading.Lock()
 
     def fetching(self, partitions: Iterable[int]) -> int:
-        """A member is about to send a fetch for these partitions. Returns its moment."""
+        """Record that a member is about to fetch these partitions, and return the fetch's sequence
+        number (its moment)."""
         with self._lock:
             for partition in partitions:
                 self.partitions[partition].without_response += 1
@@ -59,7 +61,6 @@ class Deliveries:
             return self._moment
 
     def responded(self, partitions: Iterable[int]) -> None:
-        """The response to a fetch for these partitions has arrived."""
         with self._lock:
             for partition in partitions:
                 self.partitions[partition].without_response -= 1
@@ -67,8 +68,9 @@ class Deliveries:
     def delivered(
         self, partition: int, offsets: range, count: int, fetch: int, accepted: Sequence[range] = ()
     ) -> None:
-        """The fetch of the moment `fetch` has acquired these offsets with this delivery count. The
-        same request has `accepted` offsets before that, which its response confirms."""
+        """Record that the fetch with the number `fetch` acquired these offsets with this delivery
+        count. `accepted` has the offsets that the same request accepted first, which its response
+        confirms."""
         own, count = self.partitions[partition], min(count, BYTE_MAX)
         with self._lock:
             for index in own.indexes(offsets.start, offsets.stop - 1):
@@ -81,21 +83,20 @@ class Deliveries:
                     own.came_again[index] = 1
 
     def accepting(self, partition: int, offset: int) -> None:
-        """A member is about to accept this record."""
+        """Record that a member is about to accept this record."""
         own = self.partitions[partition]
         with self._lock:
             for index in own.indexes(offset, offset):
                 own.acceptances[index] = min(own.acceptances[index] + 1, BYTE_MAX)
 
     def refused(self, partition: int, first: int, last: int) -> None:
-        """An acceptance of these offsets has certainly had no effect."""
+        """Record that an acceptance of these offsets has certainly had no effect."""
         own = self.partitions[partition]
         with self._lock:
             for index in own.indexes(first, last):
                 own.acceptances[index] = max(own.acceptances[index] - 1, 0)
 
     def confirmed(self, partition: int, first: int, last: int) -> None:
-        """A broker has confirmed an acceptance of these offsets."""
         own = self.partitions[partition]
         with self._lock:
             self._moment += 1

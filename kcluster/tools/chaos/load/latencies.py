@@ -26,7 +26,7 @@ class Latencies:
         self.add_to(bucket_of(ns), count)
 
     def add_to(self, bucket: int, count: int) -> None:
-        """Add to the bucket that `bucket_of` has found."""
+        """Add `count` values to a bucket, whose index comes from `latency_bucket`."""
         self._buckets[bucket] += count
         self.count += count
 
@@ -35,7 +35,8 @@ class Latencies:
         self.count += other.count
 
     def percentile(self, part: float) -> float | None:
-        """In ms; None if there are no values. `part` is 0.99 for the 99th percentile."""
+        """Return a percentile in ms, or None if there are no values. `part` is 0.99 for the 99th
+        percentile."""
         if not self.count:
             return None
         left = self.count * part

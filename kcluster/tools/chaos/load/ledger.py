@@ -32,7 +32,8 @@ no gap if they are acknowledged within this time after the beginning."""
 
 
 class Stream:
-    """The records sent with one key, by their sequence numbers from 0."""
+    """The outcomes of the records that were sent with one key, indexed by sequence number from
+    0."""
 
     __slots__ = ("offsets", "outcomes", "settled_ms")
 
@@ -81,9 +82,9 @@ class Meter:
         self.longest_gap_ns = 0
         self.longest_partition_gap_ns = 0
         self.begun_ns = 0
-        """By the monotonic clock."""
+        """When the writing began, by the monotonic clock."""
         self.begun_ms = 0
-        """The same moment by the wall clock, in ms since 1970."""
+        """When the writing began, by the wall clock, in ms since 1970."""
         self.writer_waits = Waits()
         self.reader_waits = ReaderWaits(partitions)
         self.sampler = Sampler()
@@ -93,11 +94,11 @@ class Meter:
         self._lock = threading.Lock()
 
     def begin(self) -> None:
-        """The writing begins now."""
+        """Record the current time as the beginning of the writing."""
         self.begun_ns, self.begun_ms = time.monotonic_ns(), time.time_ns() // 1_000_000
 
     def at_ms(self, at_ns: int) -> int:
-        """A time of the monotonic clock in ms since the beginning, up to AT_MS_MAX."""
+        """Convert a time of the monotonic clock to ms since the load began, at most AT_MS_MAX."""
         return min(max(at_ns - self.begun_ns, 0) // 1_000_000, AT_MS_MAX)
 
     def sending(self, count: int) -> None:
@@ -144,7 +145,7 @@ class Meter:
                 self.sampler.receive(self.at_ms(now_ns), count)
 
     def reach(self, next_offsets: Iterable[tuple[int, int]], now_ns: int) -> None:
-        """A reader has these positions: (partition, next offset)."""
+        """Record a reader's positions, given as pairs of partition and next offset."""
         now_ms = self.at_ms(now_ns)
         with self._lock:
             for partition, next_offset in next_offsets:
@@ -157,7 +158,7 @@ class Meter:
         return max(self.longest_gap_ns, now_ns - self._acknowledged_ns)
 
     def take_recent(self) -> Latencies:
-        """Latencies of the records that were acknowledged since the last call."""
+        """Return the latencies of the records that were acknowledged since the last call."""
         with self._lock:
             recent, self._recent = self._recent, Latencies()
         return recent

@@ -5,7 +5,8 @@
       .start()        starts the writer and reader threads
       .tick()         returns the current figures
       .finish()       ends the writing; waits for acknowledgements, full ISRs and the readers
-      .judge()        reads every replica from the log start to the high watermark -> Report
+      .check_replicas()        reads every replica from the log start to the high watermark ->
+                               Report
 
 The cluster may fail in any way between these calls. Each wait has a time limit, and the report says
 when it was exceeded.
@@ -92,13 +93,13 @@ class Load:
         self._command = command
         self._publication: Publication | None = None
         self._figures: Figures | None = None
-        """The last ones that `tick` has returned."""
+        """The figures that `tick` returned last."""
         self._published: Figures | None = None
 
     # --- before
 
     def prepare(self) -> None:
-        """Create the topic if it does not exist. UsageError if that fails."""
+        """Create the topic if it does not exist. Raises UsageError if that fails."""
         plan = self.plan
         with admin_for(self._target) as admin:
             partitions = self._topic.ensure(admin, plan)
@@ -177,7 +178,7 @@ class Load:
         return not any(writer.is_alive() for writer in self._writers)
 
     def tick(self) -> Figures:
-        """The current figures: latencies since the last call, and totals."""
+        """Return the current figures: latencies since the last call, and totals."""
         recent = self.meter.take_recent()
         meter = self.meter
         self._figures = Figures(
@@ -287,7 +288,7 @@ class Load:
 
     @contextlib.contextmanager
     def _admin(self, timeout_s: float) -> Iterator[Admin | None]:
-        """An open connection to the cluster; None if no broker runs within the time limit."""
+        """Yield an open admin client, or None if no broker runs within the time limit."""
         deadline = time.monotonic() + timeout_s
         while True:
             try:
@@ -317,7 +318,7 @@ class Load:
             self.notes.append(f"a new consumer did not reach the end in {settle_s:g} s")
 
     def _await_ends(self, reading: list[Seen], settle_s: float) -> bool:
-        """Wait until readers have reached the end of each partition. False when they have not."""
+        """Wait until readers have reached the end of each partition. Return False on a timeout."""
 
         def has_read_all() -> bool:
             pairs = zip(reading, self._ends, strict=True)

@@ -13,14 +13,15 @@ if TYPE_CHECKING:
 class LoadPlan:
     topic: str = "load"
     partitions: int = 6
-    """For a new topic."""
+    """The number of partitions, if the topic has to be created."""
     replication_factor: int | None = None
-    """For a new topic. None for 3, or the number of brokers if that is lower."""
+    """The replication factor, if the topic has to be created. None means 3, or the number of
+    brokers if that is lower."""
     acks: int = -1
     rate: float | None = 1_000.0
     """Records per second of all producers together; None for no limit."""
     duration_s: float | None = 10.0
-    """None: until `stop` is called."""
+    """How long to write. With None, the load writes until `stop` is called."""
     size: int = 100
     """Size of a value in bytes."""
     producers: int = 1
@@ -34,7 +35,7 @@ class LoadPlan:
     has_share_group: bool = False
     """The readers are the members of a new share group; `group` is not used."""
     min_faults: int = 0
-    """With fewer faults, the verdict is not ok."""
+    """The minimum number of faults during the load. With fewer, the verdict is not ok."""
     retention_bytes: int | None = None
     """For a new topic: its `retention.bytes`. Its segments are then small, and the brokers of a
     local cluster delete old ones while the load runs."""
@@ -42,7 +43,7 @@ class LoadPlan:
 
 @dataclass(frozen=True, slots=True)
 class LoadTask:
-    """The argument of `run_load`. Its fields are the arguments of `Load`."""
+    """The argument of `run_load`. Its fields are the arguments of `CheckedLoad`."""
 
     plan: LoadPlan
     command: str

@@ -1,6 +1,6 @@
 """Loads publish their figures, so that every TUI of the cluster can show them.
 
-    Load --> Publication --> <cluster directory>/logs/load-PID-RUN.json --> loads_of --> TUIs
+    LoadPublisher --> <cluster directory>/logs/load-PID-RUN.json --> list_loads --> TUIs
 
 A load replaces its file twice a second. The file of a load that has ended stays for a while, with
 the verdict. `loads_of` removes old files. This module imports little, because the TUI needs it.
@@ -30,14 +30,14 @@ SILENT_MS: Final = 30_000
 another program by now."""
 
 KEPT_MS: Final = 60_000
-"""How long a verdict can be found."""
+"""How long the file of a finished load, with its verdict, is kept."""
 
 LOADS_MAX: Final = 20
 """Maximum number of loads that `loads_of` returns: the newest ones."""
 
 
 class Figures(msgspec.Struct, frozen=True):
-    """The fields of `kcluster.tools.chaos.reports.report.Figures` that the TUI shows."""
+    """The progress of a load as the TUI shows it: a subset of the fields of `LoadFigures`."""
 
     seconds: float
     acknowledged: int
@@ -49,14 +49,14 @@ class Figures(msgspec.Struct, frozen=True):
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """The fields of `kcluster.tools.chaos.judges.findings.Finding` that the TUI shows."""
+    """An anomaly as the TUI shows it: a subset of the fields of `AnomalyFinding`."""
 
     text: str
     causes: list[str]
 
 
 class PublishedVerdict(msgspec.Struct, frozen=True):
-    """The fields of `kcluster.tools.chaos.reports.report.Report` that the TUI shows."""
+    """The result of a load as the TUI shows it: a subset of the fields of `LoadReport`."""
 
     verdict: str
     acknowledged: int
@@ -72,12 +72,12 @@ class PublishedVerdict(msgspec.Struct, frozen=True):
 class PublishedLoad(msgspec.Struct, frozen=True):
     pid: int
     run: str
-    """Random text that no other load has."""
+    """A random string that identifies the load."""
     command: str
     """The command line, or "" when a Python program runs the load."""
     topic: str
     begun_ms: int
-    """Wall clock."""
+    """When the load began, by the wall clock."""
     at_ms: int
     """When this was written, by the wall clock."""
     phase: str
@@ -87,7 +87,7 @@ class PublishedLoad(msgspec.Struct, frozen=True):
 
 
 class Publication(threading.Thread):
-    """Writes the file of one load, until `conclude` is called."""
+    """A thread that rewrites the status file of one load, until `publish_verdict` is called."""
 
     def __init__(
         self,
@@ -115,7 +115,8 @@ class Publication(threading.Thread):
             self._ends.wait(EVERY_S)
 
     def conclude(self, verdict: object) -> None:
-        """The load is over. `verdict` has at least the fields that the TUI shows."""
+        """Stop the thread and write the final status. `verdict` has at least the fields that the
+        TUI shows."""
         self._ends.set()
         self.join()
         self._write(
@@ -137,7 +138,8 @@ class Publication(threading.Thread):
 
 
 def loads_of(cluster: str) -> list[PublishedLoad]:
-    """The loads that run on this cluster, and those that have ended lately, oldest first."""
+    """Return the loads that run on this cluster or ended recently, oldest first. Outdated files are
+    deleted."""
     found = []
     with contextlib.suppress(OSError):
         for path in (locate(cluster) / "logs").glob("load-*"):
@@ -153,7 +155,8 @@ def loads_of(cluster: str) -> list[PublishedLoad]:
 
 
 def _read(path: Path) -> PublishedLoad | None:
-    """None if the load is not to be shown."""
+    """Return the load in a status file, or None if the file is unreadable, temporary or
+    outdated."""
     if path.suffix != ".json":  # the next version of a file
         return None
     try:

@@ -29,7 +29,7 @@ SETTINGS: Final = ConsumerSettings(buffer_records=2_000, partition_max_bytes=256
 
 @dataclass(eq=False, repr=False)
 class Reader(ClientThread):
-    """Reads until the event `stops` is set, and ends soon after it."""
+    """A thread that consumes the load's topic until the event `stops` is set."""
 
     ROLE = "reader"
 

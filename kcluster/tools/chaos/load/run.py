@@ -22,7 +22,7 @@ from kcluster.tools.chaos.reports import last_verdict
 from kcluster.tools.chaos.reports.report import Figures, Report
 
 TICK_S: Final = 0.25
-"""The time between two figures."""
+"""The time between two progress reports."""
 
 CLEAN_UP_S: Final = 2.0
 """With a retention by size, the time between two deletions of old segments. By themselves,
@@ -34,7 +34,7 @@ class WritingEnded(msgspec.Struct, frozen=True):
 
 
 Progress = Figures | WritingEnded | str
-"""A text is a note for the user."""
+"""A progress report of `run_load`. A string is a note for the user."""
 
 
 def run_load(

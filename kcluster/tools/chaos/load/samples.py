@@ -18,12 +18,12 @@ INTERVAL_MS: Final = 100
 
 
 class Samples(msgspec.Struct, frozen=True):
-    """Figures of each interval, from the beginning of the writing on. All lists are equally
-    long."""
+    """Throughput and latency for each time interval since the writing began. All lists have the
+    same length."""
 
     interval_ms: int
     acknowledged: list[int]
-    """Number of records."""
+    """The number of acknowledged records in each interval."""
     received: list[int]
     """Number of records that readers received."""
     p50_ms: list[float | None]
@@ -44,7 +44,7 @@ class _Interval:
 
 
 class Sampler:
-    """Collects the samples. Times are in ms since the beginning."""
+    """Collects throughput and latency by time interval. Times are in ms since the load began."""
 
     def __init__(self, intervals_max: int = INTERVALS_MAX) -> None:
         self._intervals_max = intervals_max
@@ -52,7 +52,8 @@ class Sampler:
         self._intervals: list[_Interval] = []
 
     def latencies(self, at_ms: int) -> Latencies:
-        """Those of the interval, to which the caller adds."""
+        """Return the latency histogram of the interval that contains `at_ms`, for the caller to add
+        to."""
         return self._at(at_ms).latencies
 
     def receive(self, at_ms: int, count: int) -> None:
@@ -78,7 +79,7 @@ class Sampler:
         return self._intervals[index]
 
     def _halve(self) -> None:
-        """Make one interval of each two."""
+        """Merge each pair of adjacent intervals into one."""
         for first, second in zip(self._intervals[::2], self._intervals[1::2], strict=False):
             first.latencies.merge(second.latencies)
             first.received += second.received

@@ -20,7 +20,7 @@ NOTES_MAX: Final = 1_000
 
 @dataclass(frozen=True, slots=True)
 class OffsetJump:
-    """`reader` received `offset`, but `expected` was its next offset."""
+    """A reader received `offset` although its next offset was `expected`."""
 
     reader: str
     expected: int
@@ -31,7 +31,7 @@ class Seen:
     """Records of one partition that any reader received, from `begin_offset` on."""
 
     def __init__(self, begin_offset: int, offsets_max: int = 1_000_000) -> None:
-        """Only the first `offsets_max` offsets are kept."""
+        """Track the first `offsets_max` offsets, counted from `begin_offset`."""
         self._offsets_max = offsets_max
         self.begin_offset = begin_offset
         self.tokens = array("q")
@@ -50,7 +50,7 @@ class Seen:
         self._lock = threading.Lock()
 
     def begin(self, reader: str) -> None:
-        """The partition was assigned to the reader, which may begin at any offset."""
+        """Forget the reader's position, because it may begin at any offset after an assignment."""
         with self._lock:
             self._positions.pop(reader, None)
 
@@ -59,13 +59,14 @@ class Seen:
         return self._positions.get(reader, self.begin_offset)
 
     def reach(self, offset: int) -> None:
-        """A reader has got this far. With read_committed, the last offsets before the high
-        watermark may have no record that it receives."""
+        """Record that a reader has reached this offset. With read_committed, the last offsets
+        before the high watermark may have no record that it receives."""
         with self._lock:
             self.next_offset = max(self.next_offset, offset)
 
     def give(self, reader: str, offset: int, token: int) -> None:
-        """Note that the reader received this record."""
+        """Store a record that a reader received, and note it if the reader skipped offsets or went
+        back."""
         with self._lock:
             expected = self._positions.get(reader, offset)
             if offset < expected:

@@ -21,7 +21,8 @@ LIMIT: Final = "share.delivery.count.limit"
 
 
 class ShareGroup:
-    """A new group for each load, so that the judge knows all its members."""
+    """The share group of a load. Each load gets a new one, so that the checker knows all its
+    members."""
 
     def __init__(
         self, name: str, target: Target, topic: str, begin_offsets: Sequence[int], offsets_max: int
@@ -30,7 +31,7 @@ class ShareGroup:
         self.deliveries = Deliveries(begin_offsets, offsets_max)
         self.delivery_limit = 0
         self.start_offsets = [*begin_offsets]
-        """By partition, as they were read last."""
+        """The group's start offset in each partition, as it was last read."""
         self._target = target
         self._tps = [TopicPartition(topic, number) for number in range(len(begin_offsets))]
         self._settings = {"share.auto.offset.reset": "earliest"}
@@ -55,7 +56,7 @@ class ShareGroup:
             ) from None
 
     def _limit(self, admin: Admin) -> int:
-        """The delivery limit. Before Kafka 4.3, only brokers have this setting."""
+        """Return the group's delivery limit. Before Kafka 4.3, only brokers have this setting."""
         for name, kind in ((self.name, "group"), (str(admin.ids()[0]), "broker")):
             for each in admin.configs(name, kind):
                 if each.name.removeprefix("group.") == LIMIT and each.value:
@@ -81,7 +82,7 @@ class ShareGroup:
         return all(start >= end >= 0 for start, end in pairs)
 
     def await_ends(self, high_watermarks: Sequence[int], timeout_s: float) -> bool:
-        """Wait until each record is accepted or archived. False when that has not happened."""
+        """Wait until each record is accepted or archived. Return False on a timeout."""
         deadline = time.monotonic() + timeout_s
         while time.monotonic() < deadline:
             with contextlib.suppress(*BROKEN), admin_for(self._target, BROKER_MS) as admin:

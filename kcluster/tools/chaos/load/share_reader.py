@@ -1,6 +1,6 @@
 """A reader thread of a load that is a member of a share group.
 
-It runs the state machine of `ShareConsumer` itself, because the judge has to know when each fetch
+It runs the state machine of `ShareConsumer` itself, because the checker has to know when each fetch
 was sent and whether it had a response. A `poll` can return the records of an earlier poll's fetch.
 """
 

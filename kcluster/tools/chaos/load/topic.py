@@ -45,7 +45,7 @@ class Topic:
 
     def ensure(self, admin: Admin, plan: LoadPlan) -> int:
         """Create the topic if it does not exist, with `min.insync.replicas` one below its
-        replication factor. Returns its number of partitions. UsageError if that fails."""
+        replication factor. Returns its number of partitions. Raises UsageError if that fails."""
         try:
             described = admin.do(ops.described([self.name]), METADATA_MS)
         except ApiError as error:
@@ -97,7 +97,8 @@ class Topic:
         return topic.partitions
 
     def offsets(self, admin: Admin, states: Sequence[Partition]) -> dict[int, tuple[int, int]]:
-        """(log start offset, high watermark) of each partition whose leader responds in time."""
+        """Return the log start offset and high watermark of each partition whose leader responds in
+        time."""
         bounds: dict[int, tuple[int, int]] = {}
         # Each leader gets operations of its own, so that a silent one hides no other.
         for leader in sorted({state.leader for state in states if state.leader >= 0}):

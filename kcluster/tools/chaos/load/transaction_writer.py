@@ -1,9 +1,10 @@
 """The writer threads of a load with transactions.
 
 Each transaction has the records that are due at the writer's rate, in some of the partitions. Some
-transactions are aborted on purpose. Others meet a successor, as after a restart of a program that
-still runs: it begins to use the same transactional id, so that the transaction must be aborted, and
-its producer fenced (TXN-5). When a client fails, its successor ends what was left open.
+transactions are aborted on purpose. In others, a second producer starts, as if a program were
+restarted while it still runs. This successor uses the same transactional id, so that the
+transaction must be aborted, and its producer fenced (TXN-5). When a client fails, its successor
+ends what was left open.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ aborted always do, so that their records are in the log."""
 
 
 class _Abort(Exception):
-    """Aborts a transaction on purpose."""
+    """Raised inside a transaction's `with` block to abort it."""
 
 
 class TransactionWriter(WriterThread):

@@ -35,17 +35,18 @@ class Wait(msgspec.Struct, frozen=True):
 
 
 class Outage(msgspec.Struct, frozen=True):
-    """All times without service of the writers, or of the readers."""
+    """A summary of all periods in which the writers, or the readers, had no service."""
 
     total_ms: int
     longest_ms: int
     times: int
     waits: list[Wait]
-    """The longest ones, in the order of time."""
+    """The longest periods without service, in order of time."""
 
 
 class Waits:
-    """Collects waits. They are added about in the order of their ends."""
+    """Collects and merges periods without service. They are added roughly in the order of their
+    ends."""
 
     def __init__(self) -> None:
         self._waits: list[Wait] = []
@@ -86,7 +87,7 @@ class _Partition:
 
 
 class ReaderWaits:
-    """Finds the waits of readers."""
+    """Measures the periods in which acknowledged records did not reach the readers."""
 
     def __init__(self, partitions: int) -> None:
         self.waits = Waits()
@@ -109,7 +110,7 @@ class ReaderWaits:
             state.since_ms = now_ms if next_offset < state.acknowledged_end else -1
 
     def end(self, now_ms: int) -> None:
-        """The readers have ended, so what is still missing does not arrive any more."""
+        """End all open periods without service, because the readers have stopped."""
         for state in self._partitions:
             if state.since_ms >= 0:
                 self.waits.add(state.since_ms, now_ms)

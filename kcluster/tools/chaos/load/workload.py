@@ -43,7 +43,7 @@ def sequence_of(token: int) -> int:
 
 class Workload:
     def __init__(self, run: str, topic: str, partitions: int, producers: int, size: int) -> None:
-        """`run`: unique text at the beginning of each value. `size`: of a value, in bytes."""
+        """Each value begins with the unique string `run`, and is `size` bytes long."""
         self.run = run
         self.topic = topic
         self.partitions = partitions
@@ -71,7 +71,8 @@ class Workload:
         return (b"%b%d %d " % (self._head, stream, sequence)).ljust(self.size, b".")
 
     def token(self, value: bytes | None) -> int:
-        """The token of a record with this value: that of its send, or OTHER or FOREIGN."""
+        """Return the integer that identifies the send of this value, or OTHER or FOREIGN if this
+        load did not send it."""
         if value is None or not value.startswith(self._head):
             return OTHER
         fields = value.split(b" ", 3)
@@ -84,7 +85,7 @@ class Workload:
         return token_of(stream, sequence)
 
     def describe(self, token: int) -> str:
-        """The record of a token, for messages."""
+        """Describe the record that a token stands for, for messages."""
         match token:
             case _ if token >= 0:
                 return f"record {sequence_of(token)} of key {self.key(stream_of(token)).decode()}"
@@ -96,7 +97,7 @@ class Workload:
 
 
 def _keys(name: str, partitions: int) -> list[bytes]:
-    """For each partition a key that Kafka's default partitioner sends there."""
+    """Return one key for each partition, which Kafka's default partitioner sends there."""
     found: dict[int, bytes] = {}
     number = 0
     while len(found) < partitions:

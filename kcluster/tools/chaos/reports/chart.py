@@ -34,7 +34,7 @@ TITLE_MAX: Final = 150
 """Maximum length of the text that appears when the pointer is on a shape."""
 
 SUBJECTS_MAX: Final = 12
-"""How many things that were broken have a row of their own. All others share one."""
+"""How many processes, links or disks with faults get their own row. All others share one."""
 
 TICKS_MS: Final = tuple(
     unit * step
@@ -126,8 +126,8 @@ class _Chart:
         yield f'<path class="median" d="{self._steps(samples.p50_ms, latency_y)}"/>'
 
     def _steps(self, values: Sequence[float | None], y: Callable[[float], float]) -> str:
-        """A line with one level part for each interval. It is interrupted where there is no
-        value."""
+        """Return an SVG path with one horizontal step for each interval, and a gap where there is
+        no value."""
         interval_ms = self._course.samples.interval_ms
         parts, is_drawn = [], False
         for number, value in enumerate(values):
@@ -180,7 +180,7 @@ class _Chart:
         yield f'<path class="grid" d="M{LEFT} {self._bottom}H{RIGHT}"/>'
 
     def _bar(self, kind: str, begin_ms: int, end_ms: int, what: str, label: str = "") -> str:
-        """`label` is written into the bar if there is room for it."""
+        """Return the SVG of a bar for a time span. `label` is written into the bar if it fits."""
         x, y = self._x(begin_ms), self._bottom - ROW + 3
         width = max(round(self._x(end_ms) - x, 1), 1.5)
         lasted = duration(end_ms - max(begin_ms, 0))
@@ -196,7 +196,7 @@ class _Chart:
     # --- behind them
 
     def _shades(self) -> Iterator[str]:
-        """The times at which anything was broken, behind the charts."""
+        """Yield the shaded areas behind the charts for the times at which any fault was active."""
         spans: list[tuple[int, int]] = []
         for fault in self._course.faults:
             begin_ms, end_ms = max(fault.begin_ms, 0), fault.end_ms
@@ -241,7 +241,7 @@ def _label(y: float, words: str, kind: str = "") -> str:
 
 
 def _offset(at_ms: float) -> str:
-    """A time since the beginning: 1.5 s, 2:30 or 1:05:00."""
+    """Format a time since the beginning of the load, such as 1.5 s, 2:30 or 1:05:00."""
     seconds = at_ms / 1000
     if seconds < 60:
         return f"{seconds:g} s"

@@ -104,7 +104,7 @@ def document(report: Report) -> str:
 
 
 def page(title: str, body: Iterable[str]) -> str:
-    """A page with `STYLE`. `body` has its lines of HTML."""
+    """Return a complete HTML page with `STYLE` around the lines of HTML in `body`."""
     return "\n".join(
         [
             "<!doctype html>",
@@ -237,7 +237,7 @@ def _second(at_ms: int | None) -> str:
 
 
 def table(columns: tuple[str, ...], rows: Iterable[tuple[str | list[str], ...]]) -> Iterator[str]:
-    """A table with the first rows."""
+    """Yield an HTML table with the first `ROWS_MAX` rows, and say how many more there are."""
     kept = [*rows]
     yield "<table>"
     if any(columns):

@@ -1,11 +1,11 @@
-"""The verdict as JUnit XML, which CI systems show: one test case for each promise.
+"""The verdict as JUnit XML, which CI systems show: one test case for each guarantee.
 
 An anomaly that may happen with these settings fails its case only if it decides the exit code. So
-a promise has a failure if and only if the exit code is 11, and there is an error if not everything
-could be checked. The first case says how many faults struck: it fails with fewer than
-`--min-faults`, and is otherwise skipped if there was none. The program of `kcluster chaos run` has
-a further case, which fails unless it ended with 0, and one that always passes and has the warnings
-about it.
+a guarantee has a failure if and only if the exit code is 11, and there is an error if not
+everything could be checked. The first case says how many faults were triggered: it fails with fewer
+than `--min-faults`, and is otherwise skipped if there was none. The program of `kcluster chaos run`
+has a further case, which fails unless it exited with 0, and one that always passes and has the
+warnings about it.
 """
 
 from __future__ import annotations
@@ -58,9 +58,9 @@ SCOPE: Final = "the cases about records judge kcluster's own load, not the progr
 class Case(NamedTuple):
     title: str
     outcome: str
-    """The name of the element for `lines`."""
+    """The XML element that holds `lines`, such as failure or skipped."""
     lines: list[str]
-    """Without lines, the case has passed."""
+    """The text of that element. A case without lines has passed."""
 
 
 def document(report: Report) -> str:
@@ -68,7 +68,7 @@ def document(report: Report) -> str:
 
 
 def suite(name: str, seconds: float, cases: list[Case]) -> str:
-    """A document with one test suite."""
+    """Return a JUnit XML document with one test suite."""
     outcomes = Counter(case.outcome for case in cases if case.lines)
     failures, errors, skipped = outcomes["failure"], outcomes["error"], outcomes["skipped"]
     counts = f'tests="{len(cases)}" failures="{failures}" errors="{errors}" time="{seconds:.3f}"'

@@ -33,8 +33,8 @@ def save(report: Report, cluster: str, bootstrap: str | None) -> str:
 
 
 def load(cluster: str | None) -> Report:
-    """The last verdict about this cluster; None for the last one of all. UsageError if there is
-    none."""
+    """Return the last report about this cluster, or about any cluster if `cluster` is None. Raises
+    UsageError if there is none."""
     path = _path(cluster)
     try:
         return msgspec.json.decode(path.read_bytes(), type=Report)

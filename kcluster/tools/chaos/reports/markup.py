@@ -1,4 +1,5 @@
-"""Text for HTML and XML documents. Text of topics, clients and events stays text there."""
+"""Escapes text for HTML and XML, so that names of topics, clients and events cannot become
+markup."""
 
 from __future__ import annotations
 
@@ -12,9 +13,10 @@ REPLACEMENT: Final = "\ufffd"
 
 
 def text(value: object, length_max: int = TEXT_MAX) -> str:
-    """The value as text or as an attribute in double quotes. Characters that cannot be seen, such
-    as control characters and those that change the direction of writing, are replaced: XML forbids
-    some, and others could make a reader take the text for something else."""
+    """Shorten and escape a value for use as element text or in a double-quoted attribute.
+    Characters that cannot be seen, such as control characters and those that change the direction
+    of writing, are replaced: XML forbids some, and others could make a reader take the text for
+    something else."""
     found = str(value)
     if len(found) > length_max:
         found = found[: length_max - 1] + "…"

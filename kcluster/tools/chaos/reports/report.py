@@ -69,7 +69,7 @@ class Figures(msgspec.Struct, frozen=True):
 
 class AnomalyReport(msgspec.Struct, frozen=True):
     count: int
-    """Identical replicas count once."""
+    """How often the anomaly was found. Identical replicas count once."""
     is_promised: bool
     """Whether Kafka guarantees that this does not happen, with these settings of the producer and
     without an unclean election."""
@@ -139,7 +139,7 @@ class Report(msgspec.Struct, frozen=True):
     verdict: str
     """ok; violated: a guarantee of Kafka does not hold; lost: acknowledged records are missing,
     which can happen with acks=1; incomplete: not everything could be checked; untested: nothing
-    was wrong, but fewer than `min_faults` faults struck."""
+    was wrong, but fewer than `min_faults` faults were triggered."""
     load: LoadSettings
     records_per_s: float
     """Acknowledged records per second; with acks=0, sent records."""
@@ -149,7 +149,7 @@ class Report(msgspec.Struct, frozen=True):
     longest_gap_ms: float | None
     """Longest time without an acknowledgement while records were in flight."""
     longest_partition_gap_ms: float | None
-    """The same for a single partition."""
+    """The longest time without an acknowledgement in a single partition."""
     sent: int
     acknowledged: int
     failed: int
@@ -189,12 +189,13 @@ class Report(msgspec.Struct, frozen=True):
     command: str = ""
     """The command that repeats the run."""
     program_exit_code: int | None = None
-    """That of the program of `kcluster chaos run`; null without one, or if it had to be stopped."""
+    """The exit code of the program of `kcluster chaos run`; null without one, or if it had to be
+    stopped."""
     share: ShareCounts | None = None
     """Null unless the readers were members of a share group."""
     faults_struck: int | None = None
-    """How many faults struck while the program ran, or else the load. Null if the journal of the
-    cluster cannot be read, as with `--bootstrap`."""
+    """How many faults were triggered while the program ran, or else the load. Null if the journal
+    of the cluster cannot be read, as with `--bootstrap`."""
     min_faults: int = 0
     has_program: bool = False
     program_warnings: list[Hazard] = []
@@ -208,7 +209,8 @@ class Report(msgspec.Struct, frozen=True):
 
 
 def with_faults(report: Report, struck: int, min_faults: int, *, has_program: bool) -> Report:
-    """The report with the number of faults that struck. With too few, it is not ok."""
+    """Return the report with the number of triggered faults. With fewer than `min_faults`, an ok
+    verdict becomes untested."""
     is_untested = report.verdict == "ok" and struck < min_faults
     return msgspec.structs.replace(
         report,
@@ -236,9 +238,10 @@ def make_report(
     has_lost_share_state: bool = False,
     command: str = "",
 ) -> Report:
-    """`is_settled`: at the end, every partition had a leader and a full ISR, and the readers had
-    reached the end. `without_promise` has the partitions that had an unclean election.
-    `has_lost_share_state`: the state topic of share groups had one."""
+    """Build the report of a load from its metrics and the checkers' results, and decide its
+    verdict. `is_settled` means that at the end, every partition had a leader and a full ISR, and
+    the readers had reached the end. `without_promise` has the partitions that had an unclean
+    election. `has_lost_share_state`: the state topic of share groups had one."""
     is_acknowledging = load.acks != 0
     has_waits = is_acknowledging and transactions is None
     found = verdict.anomalies

@@ -23,7 +23,8 @@ OWN_LOAD: Final = (
 
 
 def faults_struck(report: Report) -> str:
-    """The sentence with which each form of the verdict begins; "" if faults were not counted."""
+    """Return the sentence that says how many faults were triggered, or "" if they were not counted.
+    Every format of the report begins with it."""
     count = report.faults_struck
     if count is None:
         return ""
@@ -35,17 +36,19 @@ def faults_struck(report: Report) -> str:
 
 
 def warning(report: Report) -> str:
-    """The same sentence if no fault struck, or too few; otherwise ""."""
+    """Return a warning if no fault or too few were triggered, and otherwise ""."""
     return faults_struck(report) if report.faults_struck == 0 or report.lacks_faults else ""
 
 
 def scope(report: Report) -> str:
-    """What the counts of a run with a program are about; "" for a run without one."""
+    """Return the note that the counts are about kcluster's load and not the user's program, or ""
+    if no program ran."""
     return OWN_LOAD if report.has_program else ""
 
 
 def as_json(report: Report) -> dict[str, object]:
-    """The fields of the report. The number of faults and the warning about it come first."""
+    """Return the fields of the report for its JSON output. The number of faults and the warning
+    about it come first."""
     return {
         "schema": report.schema,
         "faults_struck": report.faults_struck,
@@ -56,7 +59,7 @@ def as_json(report: Report) -> dict[str, object]:
 
 
 def end_of_program(code: int | None) -> str:
-    """`code` is None for a program that had to be stopped."""
+    """Describe how the user's program exited. `code` is None if it had to be stopped."""
     if code is None:
         return "the program still ran at the end, and was stopped"
     return f"the program ended with exit code {code}"
@@ -98,7 +101,7 @@ def conclusion(report: Report) -> str:
 
 
 def share_outcomes(share: ShareCounts) -> Iterator[tuple[str, int, str]]:
-    """What became of the records in a share group: a name, a number, and an explanation."""
+    """Yield a name, a count and an explanation for each outcome of records in a share group."""
     yield "accepted", share.accepted, "a broker has confirmed it"
     yield "archived", share.archived, f"after {share.delivery_limit} deliveries"
     for each in (
@@ -112,7 +115,8 @@ def share_outcomes(share: ShareCounts) -> Iterator[tuple[str, int, str]]:
 
 
 def in_order(report: Report) -> list[tuple[str, AnomalyReport]]:
-    """The anomalies by name: first those that break a promise, and lost records before others."""
+    """Return the anomalies with their names: first those that violate a guarantee, and lost records
+    before others."""
     order = [*WORDS]
     return sorted(
         report.anomalies.items(),
@@ -124,8 +128,8 @@ def in_order(report: Report) -> list[tuple[str, AnomalyReport]]:
 
 
 def heading(name: str, anomaly: AnomalyReport, report: Report) -> str:
-    """The name of an anomaly, its published name, how often it was found, and whether it may
-    happen."""
+    """Return a heading with the anomaly's name, its name in Jepsen, its count, and when Kafka
+    allows it."""
     published = f" ({anomaly.jepsen} in Jepsen)" if anomaly.jepsen not in ("", name) else ""
     text = f"{name}{published}: {anomaly.count:,}"
     return text if anomaly.is_promised else f"{text}, which can happen {_when(name, report)}"
@@ -140,7 +144,7 @@ def _when(name: str, report: Report) -> str:
 
 
 def details(name: str, anomaly: AnomalyReport, report: Report) -> Iterator[str]:
-    """Where an anomaly is, and its cause."""
+    """Yield lines that say where an anomaly was found, and its cause."""
     findings = [str(finding) for finding in report.findings if finding.anomaly == name]
     yield from findings[:SHOWN_MAX]
     if len(findings) > SHOWN_MAX:
@@ -156,7 +160,7 @@ def outages(report: Report) -> list[tuple[str, Outage]]:
 
 
 def waited(outage: Outage) -> str:
-    """The time without service, such as "1,204 ms in 2 parts, the longest 900 ms"."""
+    """Describe the time without service, such as "1,204 ms in 2 parts, the longest 900 ms"."""
     if not outage.times:
         return f"never for {SERVICE_MS} ms or more"
     if outage.times == 1:

@@ -50,7 +50,7 @@ WATCH_S: Final = 0.005
 
 
 class Begun(msgspec.Struct, frozen=True):
-    """The load is running, and the first step may follow."""
+    """A progress event: the load is running, and the first step may follow."""
 
     about: str
 
@@ -59,7 +59,7 @@ class StepRan(msgspec.Struct, frozen=True):
     at_ms: int
     """When the command took effect, by the wall clock."""
     elapsed_ms: int
-    """The same moment since the beginning of the load."""
+    """When the command took effect, in ms since the beginning of the load."""
     command: str
     problem: str
     """Why the command failed or does not count; "" otherwise."""
@@ -74,7 +74,7 @@ class Verifying(msgspec.Struct, frozen=True):
 
 
 Progress = Begun | StepRan | Verifying | str
-"""A text is a note for the user."""
+"""A progress report of `run_scenario`. A string is a note for the user."""
 
 
 def run_scenario(
@@ -174,16 +174,16 @@ def _plan(options: ScenarioOptions, scenario: Scenario) -> LoadPlan:
 
 
 class _End:
-    """The end of a run. A thread notes its time, because a command of a step may be under way then,
-    whose fault comes too late to count."""
+    """Records in a background thread when a run ends. A step's command may still be running then,
+    and its fault comes too late to count."""
 
     def __init__(self) -> None:
         self.at_ms: int | None = None
-        """By the wall clock; None while the run goes on."""
+        """When the run ended, by the wall clock, or None while it goes on."""
 
     def watch(self, is_over: Callable[[], bool]) -> None:
-        """`at_ms` becomes the last time at which the run was seen to go on, so that a thread that
-        is late never lets a fault count."""
+        """Poll `is_over` in a thread. `at_ms` becomes the last time at which the run was still
+        going on, so that a delayed thread never lets a late fault count."""
 
         def wait() -> None:
             seen_ms, now_ms = 0, wall_ms()
@@ -196,8 +196,8 @@ class _End:
 
 
 def _with_steps(report: Report, steps: Steps, count: int, *, has_lasted: bool) -> Report:
-    """The report with the steps that failed or never ran. `has_lasted` says that the run took its
-    whole duration, and was not ended by its program or by an interrupt."""
+    """Return the report with the steps that failed or never ran. `has_lasted` says that the run
+    took its whole duration, and was not ended by its program or by an interrupt."""
     failed, never_run = steps.failures(), steps.never_run()
     if has_lasted and len(never_run) == count and not failed:
         failed = ["none was due before the end of the run"]
@@ -212,8 +212,8 @@ def _with_steps(report: Report, steps: Steps, count: int, *, has_lasted: bool) -
 
 
 def with_program(report: Report, code: int | None, topics: list[str], damage: list[str]) -> Report:
-    """The report with the exit code of the program, which is None if it had to be ended, and with
-    the damage in its topics."""
+    """Return the report with the exit code of the program, which is None if it had to be ended, and
+    with the damage in its topics."""
     notes = [*report.notes]
     if damage:
         anomaly = AnomalyReport(len(damage), True, damage[:DAMAGES_NAMED])

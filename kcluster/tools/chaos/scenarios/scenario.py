@@ -41,12 +41,13 @@ ROLES: Final = {
     "random": "any running broker",
     "topic": "the topic of the checked load",
 }
-"""What may stand in braces. `{leader orders-0}` and `{follower orders-0}` name another partition.
+"""The placeholders that a command may have in braces. `{leader orders-0}` and `{follower orders-0}`
+name another partition.
 """
 
 LOAD_IS_WRITING: Final = "the load is writing"
-"""The state from the first acknowledged record of the checked load on. A fault that strikes earlier
-could not lose anything."""
+"""The state from the first acknowledged record of the checked load on. A fault that is triggered
+earlier could not lose anything."""
 
 STEPS_MAX: Final = 1_000
 FILE_BYTES_MAX: Final = 1 << 20
@@ -105,13 +106,13 @@ class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def shipped() -> dict[str, Scenario]:
-    """The scenarios that belong to kcluster, by name."""
+    """Return the scenarios that come with kcluster, by name."""
     return {path.stem: read(path) for path in sorted(SHIPPED.glob("*.toml"))}
 
 
 def find(name: str) -> Scenario:
-    """A scenario by its name or the path of its file. Raises UsageError when there is none, or when
-    it has a mistake."""
+    """Return a scenario by its name or the path of its file. Raises UsageError when there is none,
+    or when it has a mistake."""
     return read(path_of(name))
 
 
@@ -130,14 +131,15 @@ def path_of(name: str) -> Path:
 
 
 def text_of(path: Path) -> str:
-    """The content of a scenario's file. Raises UsageError when it is too large or no text."""
+    """Return the content of a scenario's file. Raises UsageError if it is too large or is not
+    text."""
     if path.stat().st_size > FILE_BYTES_MAX:
         raise _mistake(path, f"it is larger than {FILE_BYTES_MAX >> 20} MiB")
     return decoded(path.read_bytes(), str(path))
 
 
 def read(path: Path) -> Scenario:
-    """Read a file. Raises UsageError when it has a mistake."""
+    """Read and validate a scenario's file. Raises UsageError if it has a mistake."""
     try:
         scenario = msgspec.convert(tomllib.loads(text_of(path)), Scenario)
         _check(scenario)
@@ -182,7 +184,7 @@ def _check(scenario: Scenario) -> None:
 
 
 def chosen_ms(text: str, random: Random) -> int:
-    """A time, or one from a range such as 3s..8s."""
+    """Parse a duration, or pick a random one from a range such as 3s..8s."""
     first, dots, last = text.partition("..")
     least = milliseconds(first)
     return random.randint(least, max(least, milliseconds(last))) if dots else least
@@ -192,8 +194,8 @@ def chosen_ms(text: str, random: Random) -> int:
 
 
 def fill_in(command: str, state: ClusterSnapshot, topic: str, random: Random) -> list[str]:
-    """The words of a command, with brokers in place of their roles. Raises UsageError when a role
-    has no broker now, and NotFound when its partition does not exist."""
+    """Split a command into words, and replace roles such as {leader} with broker ids. Raises
+    UsageError when a role has no broker now, and NotFound when its partition does not exist."""
     named: set[int] = set()
 
     def replace(found: re.Match[str]) -> str:
@@ -222,12 +224,14 @@ def fill_in(command: str, state: ClusterSnapshot, topic: str, random: Random) ->
 
 
 def with_example_roles(command: str) -> list[str]:
-    """The words of a command, with a value in place of each role, so that they can be parsed."""
+    """Split a command into words, with a dummy value for each role such as {leader}, so that its
+    syntax can be checked."""
     return shlex.split(_ROLE.sub(lambda found: "topic" if found[1] == "topic" else "1", command))
 
 
 def unnoticed(state: ClusterSnapshot) -> set[int]:
-    """The brokers that have ended silently, and that the metadata still takes for running."""
+    """Return the brokers that have exited silently, and that the metadata still lists as
+    running."""
     return {broker.id for broker in state.brokers if broker.session_left_ms}
 
 

@@ -42,7 +42,8 @@ POLL_S: Final = 0.1
 """How often states are compared with the conditions of steps."""
 
 FIRST_POLL_S: Final = 0.01
-"""The same in the first second, until the load is writing, so that the first step begins early."""
+"""How often conditions are checked in the first second, until the load is writing, so that the
+first step begins early."""
 
 END_S: Final = 30.0
 """How long a command may go on when the scenario is over."""
@@ -166,7 +167,7 @@ class Steps:
         return request_snapshot(self._connections.control, self._connections.servers)
 
     def _run(self, text: str, is_over: Callable[[], bool]) -> set[int]:
-        """Run one command of a step. Returns the brokers that have ended silently meanwhile."""
+        """Run one command of a step. Returns the brokers that have exited silently meanwhile."""
         started_ms = wall_ms()
         try:
             state = self._state()
@@ -186,8 +187,8 @@ class Steps:
         return {e.broker for e in events if isinstance(end := trace_of(e), Died) and end.is_silent}
 
     def _events(self, since_ms: int) -> list[ClusterEvent]:
-        """The end of the journal, from before `since_ms` on. Reading all of it would delay the
-        threads of the load."""
+        """Return the end of the journal, from before `since_ms` on. Reading all of it would delay
+        the threads of the load."""
         count = EVENTS_FIRST
         while True:
             events = last_events(locate(self._cluster) / "logs", count)

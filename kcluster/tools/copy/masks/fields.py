@@ -21,14 +21,15 @@ from kcluster.tools.copy.masks.search import (
 
 
 class Unmaskable(Exception):
-    """The arguments are the reason, which quotes no value of the record, and perhaps a hint."""
+    """A record cannot be masked. The arguments are the reason, which quotes no value of the record,
+    and optionally a hint."""
 
 
 class FieldMasker:
     """Masks one record, and notes what the rules have found in it."""
 
     def __init__(self, pseudonyms: Pseudonyms, *, lists_fields: bool = False) -> None:
-        """With `lists_fields` it visits all fields, to fill `clear` and `replaced`."""
+        """With `lists_fields`, the masker visits all fields to fill `clear` and `replaced`."""
         self._pseudonyms, self._lists_fields = pseudonyms, lists_fields
         self.found: set[MaskRule] = set()
         """The rules that have found their field, as it is written or in an equivalent shape."""
@@ -47,7 +48,8 @@ class FieldMasker:
         """The ids of the schemas with which the key and the value were decoded."""
 
     def arrive(self, searches: list[Search], place: FieldPath) -> Search | None:
-        """Note the searches that end at this place, and return the one whose rule counts."""
+        """Record the rules whose path ends at this field, and return the search of the one that
+        applies."""
         if not (arrived := [each for each in searches if not each.rest]):
             return None
         self.found.update(each.rule for each in arrived if each.way is not Way.ELSEWHERE)
@@ -136,7 +138,8 @@ class FieldMasker:
     def _unnamed(
         self, value: Any, searches: list[Search], place: FieldPath, keep: MaskRule | None
     ) -> Any:
-        """Return a single value that no rule masks, if the field of no search can be in it."""
+        """Handle a single value that no rule masks. JSON inside a string is masked too. Raises
+        MaskingError if the value may hide a rule's field in another form."""
         written = [each for each in searches if each.way is Way.AS_WRITTEN]
         if is_nested(value):
             try:

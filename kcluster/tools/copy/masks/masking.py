@@ -38,7 +38,7 @@ TWIN_LENGTH_MIN: Final = 6
 
 
 class Doubt(NamedTuple):
-    """A reason to think that personal data may pass in clear."""
+    """A reason to think that personal data may be copied unmasked."""
 
     topic: str
     """The topic, or "masks" for a table of the file that has none."""
@@ -49,7 +49,7 @@ class Doubt(NamedTuple):
 
 
 class _Paths(dict[FieldPath, None]):
-    """A set of paths that keeps their order, and has a bound."""
+    """An ordered set of field paths with a maximum size."""
 
     def add(self, paths: list[FieldPath]) -> None:
         if len(self) < PATHS_MAX:
@@ -92,7 +92,8 @@ class _Topic:
 
 class Masks:
     def __init__(self, file: Path, registry: RegistryClient | None) -> None:
-        """`registry` is that of the source. Raises UsageError for a wrong file or secret."""
+        """Read the rules in `file`. `registry` is the source's schema registry. Raises UsageError
+        for an invalid file or secret."""
         self._rules = read_rules(file)
         secret, self._secret_place = read_secret()
         self._pseudonyms = Pseudonyms(secret)
@@ -103,12 +104,14 @@ class Masks:
         """The rules that have found their field in any topic."""
 
     def for_topic(self, name: str) -> Callable[[Record], Record] | None:
-        """What masks the records of a topic, or raises UsageError; None if it has no rule."""
+        """Return the function that masks a record of this topic, or None if the topic has no rule.
+        That function raises UsageError if it cannot mask a record."""
         topic = self._topic(name)
         return (lambda record: self._masked(topic, record)) if topic.uses else None
 
     def label(self, name: str) -> str:
-        """A text that changes with the rules of the topic and the secret, and reveals neither."""
+        """Return a string that changes with the topic's rules and the secret, and reveals
+        neither."""
         rules = sorted((rule.path, rule.kind) for rule in self._topic(name).uses)
         return f"mask {self._pseudonyms.digest(f'label {rules}')[:6].hex()}" if rules else ""
 
@@ -142,13 +145,15 @@ class Masks:
                 topic.doubts[Doubt(name, text, '"email" or "text" in its place')] = None
 
     def twins(self, name: str) -> str:
-        """A sentence about the fields of a topic that may repeat masked data; empty if it has none.
-        It is no doubt, because most records have an `id` or a `name` in several places."""
+        """Return a sentence about unmasked fields of a topic that may repeat masked data, or "" if
+        it has none. It is not a `MaskWarning`, because most records have an `id` or a `name` in
+        several places."""
         paths = first_names(map(path_text, self._topic(name).twins), NAMED_MAX)
         return paths and f"these have the name or the value of a masked field, and no rule: {paths}"
 
     def doubts(self, names: Collection[str]) -> list[Doubt]:
-        """Judge the rules of these topics by their schemas, and by what `try_record` has got."""
+        """Return the warnings about the rules of these topics, based on their schemas and on the
+        records given to `try_record`."""
         topics = [self._topic(name) for name in names]
         for topic, part in itertools.product(topics, ("key", "value")):
             if not any(each == part for each, _ in topic.schema_ids):
@@ -156,12 +161,13 @@ class Masks:
         return self.record_doubts(names)
 
     def record_doubts(self, names: Collection[str]) -> list[Doubt]:
-        """Judge the rules again after further records. This sends no request to the registry."""
+        """Return the warnings about the rules again, after further records. This sends no request
+        to the registry."""
         topics = map(self._topic, names)
         return [doubt for topic in topics for doubt in (*topic.doubts, *self._judge(topic))]
 
     def table_doubts(self, in_source: Collection[str], copied: Collection[str]) -> Iterator[Doubt]:
-        """Judge the tables that match no topic of this copy."""
+        """Yield a warning for each table of the rule file that matches no topic of this copy."""
         tables = dict.fromkeys(rule.topics for rule in self._rules)
         free = [name for name in copied if name not in tables]
         for table in tables:
@@ -178,7 +184,7 @@ class Masks:
                 yield Doubt("masks", f"{text} the source")
 
     def lines(self) -> list[str]:
-        """What the plan says about the rules of its topics."""
+        """Return the lines of the copy's plan that list the rules of each topic."""
         lines = [printable(f"Masks, with the secret in {self._secret_place}:")]
         for name, topic in self._topics.items():
             listed = ", ".join(map(str, topic.uses)) or "no rule"
@@ -206,7 +212,8 @@ class Masks:
     # --- the copy
 
     def notes(self, names: Collection[str]) -> Iterator[tuple[str, str]]:
-        """What the result says about these topics: each sentence with its topic."""
+        """Yield a topic and a sentence for each note about masking in the result, such as a rule
+        that matched nothing."""
         for topic in map(self._topic, names):
             applied = [
                 rule

@@ -1,4 +1,5 @@
-"""Finds the field or the topic that a rule was meant for, when it names none of the source."""
+"""Finds the field or topic that a masking rule was probably meant for, when its name matches
+nothing in the source."""
 
 from __future__ import annotations
 
@@ -54,7 +55,7 @@ def nearest_topic(table: str, topics: Iterable[str]) -> str | None:
 
 
 def _likeness(one: str, other: str, *, counts_parts: bool) -> float:
-    """A number up to 1 for similar names, and 0 for all others."""
+    """Return a score up to 1 for similar names, and 0 for all others."""
     short, long = sorted((one, other), key=len)
     is_part = counts_parts and len(short) >= PART_LENGTH_MIN and short in long
     # Most pairs differ in so many letters that the slow comparison is not needed.

@@ -38,7 +38,8 @@ _SYLLABLES: Final = [first + second for first in "bdfghjklmnprstvz" for second i
 
 
 def read_secret() -> tuple[bytes, str]:
-    """The secret, and the variable or the file that has it. The file is made at the first use."""
+    """Return the masking secret, and the variable or file that it came from. The file is created at
+    first use."""
     place, text = SECRET_VARIABLE, os.environ.get(SECRET_VARIABLE)
     if text is None:
         file = data_home() / ".mask-secret"
@@ -72,7 +73,8 @@ class Pseudonyms:
         return hmac.digest(self._secret, text.encode(errors="surrogatepass"), "sha256")
 
     def of(self, value: str | float | Decimal, kind: str) -> object:
-        """A value of the same type. Raises ValueError if the kind `date` finds no date."""
+        """Return a pseudonym of the same type as `value`. Raises ValueError if `kind` is `date` and
+        the value is not a date."""
         if isinstance(value, bool):
             return False
         if isinstance(value, str):
@@ -98,7 +100,7 @@ class Pseudonyms:
         return f"{word}@example.com" if kind == "email" else word
 
     def _digits(self, text: str) -> str:
-        """Other characters and leading zeros stay."""
+        """Replace the digits in a string. Other characters and leading zeros stay."""
         old, new = "".join(re.findall(r"\d", text)), ""
         for start in range(0, len(old), _DIGITS_AT_ONCE):
             part = old[start : start + _DIGITS_AT_ONCE]
@@ -107,9 +109,9 @@ class Pseudonyms:
         return re.sub(r"\d", lambda _: next(digits), text)
 
     def _permuted(self, number: int) -> int:
-        """Two numbers never get the same result. With a hash, a third of the ids from 1 to 9,999
-        would merge with others. This is a Feistel network with cycle walking (Black and Rogaway,
-        "Ciphers with Arbitrary Finite Domains")."""
+        """Map a number to another one of the same length. Two numbers never get the same result.
+        With a hash, a third of the ids from 1 to 9,999 would merge with others. This is a Feistel
+        network with cycle walking (Black and Rogaway, "Ciphers with Arbitrary Finite Domains")."""
         if number == 0:  # Protobuf cannot tell it from a field that is not set.
             return 0
         index = bisect.bisect(_BOUNDS, number)

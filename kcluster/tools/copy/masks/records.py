@@ -27,7 +27,8 @@ from kcluster.wire.records.batches import Header, Record
 
 
 def searches_in(part: str, rules: Sequence[MaskRule]) -> list[Search]:
-    """The searches with which these rules begin in the key, the value or the headers."""
+    """Return a field search for each rule that is about this part of a record: key, value or
+    header."""
     return [Search(rule, rule.path[1:]) for rule in rules if rule.path[0] == part]
 
 

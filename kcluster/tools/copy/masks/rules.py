@@ -49,7 +49,8 @@ class MaskRule:
 
 
 def plain(name: str) -> str:
-    """Protobuf's JSON has `firstName` for the field `first_name`. A rule may use either."""
+    """Remove case, `_` and `-` from a field name. Protobuf's JSON has `firstName` for the field
+    `first_name`, and a rule may use either."""
     return name.lower().replace("_", "").replace("-", "")
 
 

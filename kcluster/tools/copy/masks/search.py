@@ -51,7 +51,7 @@ class Way(enum.IntEnum):
 
 
 class Search(NamedTuple):
-    """How far a rule has come on its way into a record."""
+    """The state of following a masking rule's path into a record."""
 
     rule: MaskRule
     rest: FieldPath
@@ -96,7 +96,8 @@ def deciding(arrived: list[Search]) -> Search:
 
 
 def is_nested(value: object) -> bool:
-    """Whether a value is a text that seems to hold JSON objects, perhaps encoded several times."""
+    """Whether a value is a string that seems to hold JSON objects, perhaps encoded several
+    times."""
     return isinstance(value, str) and re.match(r'[\s["\\]*{', value) is not None
 
 
@@ -136,15 +137,16 @@ def _steps(search: Search, name: str, fields: Mapping[str, Any]) -> list[Search]
 
 
 def _may_be_in(search: Search, fields: Mapping[str, Any]) -> bool:
-    """A quick test that spares most records a search for an optional field: it is only true if
-    their text has the names, or has escapes or base64 that could hide these."""
+    """Whether the object's text has the rule's names, or has escapes or base64 that could hide
+    them. This quick test spares most records a full search for an optional field."""
     text = plain(str(fields))
     is_shown = all(name in text or not name.isalnum() for name in search.rest)
     return is_shown or any(each in text for each in ("\\u", "eyj", "w3si"))
 
 
 def _elsewhere(search: Search, name: str) -> Search:
-    """Go on in a field that the rule does not name. A flat name can have some of its names."""
+    """Continue a search inside a field that the rule does not name. A flattened name such as
+    `customer.email` can match part of the rule's path."""
     rest, given = _split(search.rest), _split([plain(name)])
     if len(rest) > 1 and "".join(given).endswith("".join(rest)):
         rest = ()

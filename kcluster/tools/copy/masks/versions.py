@@ -34,12 +34,13 @@ class Version:
                 found += [((*place, field.name), each) for each in inner]
 
     def example(self, place: FieldPath) -> dict[str, Any] | None:
-        """A value for this place that has all fields. The innermost ones are null."""
+        """Return a value that has all fields below `place`. The innermost ones are null."""
         names = dict.fromkeys(each.name for each in self._inside.get(place, ()))
         return {name: self.example((*place, name)) for name in names} or None
 
     def paths_in(self, other: Version, path: FieldPath) -> Iterator[FieldPath]:
-        """The paths that the field at `path` of this version may have in a neighbouring one."""
+        """Yield the paths that the field at `path` of this version may have in the adjacent version
+        `other`."""
         if not path[1:]:
             yield path
             return
@@ -104,7 +105,8 @@ def subjects_of(registry: RegistryClient, own: str, id: int | str | None) -> lis
 
 
 def versions_of(registry: RegistryClient, subject: str, part: str) -> Iterator[Version]:
-    """All versions in their order. Records can still have one that is soft-deleted."""
+    """Yield all versions of a subject in order, including soft-deleted ones, which records can
+    still use."""
     path = f"{subject_path(subject)}/versions?deleted=true"
     for number in sorted(registry.find(list[int], "GET", path) or ()):
         entry = registry.version(subject, number, deleted=True)

@@ -33,7 +33,7 @@ class Spec(msgspec.Struct, frozen=True):
     topics: frozenset[TopicId]
     instance_id: str | None
     had: frozenset[Part]
-    """The previous target."""
+    """The member's previous target assignment."""
 
 
 Target = dict[str, frozenset[Part]]
@@ -41,8 +41,8 @@ Target = dict[str, frozenset[Part]]
 
 
 def assign(assignor: str, members: Mapping[str, Spec], partitions: Mapping[TopicId, int]) -> Target:
-    """The new target of a group. `partitions` has the number of partitions of each existing topic
-    that a member subscribes to."""
+    """Compute the new target assignment of a group. `partitions` has the number of partitions of
+    each existing topic that a member subscribes to."""
     if not members:
         return {}
     if assignor == RANGE:
@@ -80,7 +80,7 @@ def _range(members: Mapping[str, Spec], partitions: Mapping[TopicId, int]) -> Ta
 
 
 def _kept(spec: Spec, partitions: Mapping[TopicId, int]) -> set[Part]:
-    """The previous partitions that the member still subscribes to, and that still exist."""
+    """Return the previous partitions that the member still subscribes to, and that still exist."""
     return {
         (topic, partition)
         for topic, partition in spec.had
@@ -89,7 +89,7 @@ def _kept(spec: Spec, partitions: Mapping[TopicId, int]) -> set[Part]:
 
 
 def _uniform(members: Mapping[str, Spec], partitions: Mapping[TopicId, int]) -> Target:
-    """The target when all members subscribe to the same topics."""
+    """Compute the uniform assignment for members that all subscribe to the same topics."""
     found = {id: _kept(spec, partitions) for id, spec in sorted(members.items())}
     quota, extra = divmod(sum(partitions.values()), len(members))
     taken: set[Part] = set()

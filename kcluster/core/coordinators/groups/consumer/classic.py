@@ -56,7 +56,7 @@ def join(
     *,
     requires_id: bool,
 ) -> None:
-    """Handle JoinGroup. `respond` is called when the change is committed. `requires_id`: a new
+    """Handle JoinGroup. `respond` is called when the change is committed. With `requires_id`, a new
     member first gets an id, with which it has to join again (KIP-394). Raises ApiError."""
     member_id = request.member_id or shard.new_id()
     protocols = terms.protocols
@@ -116,7 +116,7 @@ def _subscription(metadata: bytes) -> Subscription:
 def _find(
     draft: Draft, request: JoinGroupRequest, member_id: str, subscription: Subscription
 ) -> ConsumerMember:
-    """The member that sends JoinGroup, existing or new. Raises ApiError."""
+    """Return the member that sends JoinGroup, existing or new. Raises ApiError."""
     group, instance_id = draft.group, request.group_instance_id
     if instance_id is None:
         if member_id not in group.members and subscription.owned:
@@ -133,7 +133,7 @@ def _find(
 
 
 def _classic(group: ConsumerGroup, member_id: str, instance_id: str | None) -> ConsumerMember:
-    """The classic member that a request names. Raises ApiError."""
+    """Return the classic member that a request names. Raises ApiError."""
     member = group.find(member_id, instance_id)
     if member.classic is None:
         raise ApiError(

@@ -68,9 +68,9 @@ def draft_of(
     creates: bool,
     kind: type[ConsumerGroup] = ConsumerGroup,
 ) -> Draft:
-    """A draft for changes of a group of the class `kind`. If `creates`, the group is created when
-    it does not exist, and a classic group is converted if that is allowed. Raises ApiError with
-    GROUP_ID_NOT_FOUND."""
+    """Return a draft for changes of a group of the class `kind`. If `creates`, the group is created
+    when it does not exist, and a classic group is converted if that is allowed. Raises ApiError
+    with GROUP_ID_NOT_FOUND."""
     found = shard.find_any(group_id)
     if isinstance(found, ConsumerGroup) and type(found) is kind:
         return Draft(shard, found)
@@ -100,7 +100,8 @@ def draft_of(
 
 
 def _check_upgrade(shard: GroupTable, classic: Group) -> None:
-    """Raises ApiError with GROUP_ID_NOT_FOUND, as in Kafka, when the group cannot be converted."""
+    """Raise ApiError with GROUP_ID_NOT_FOUND, as in Kafka, if a classic group cannot be converted
+    to the consumer protocol."""
     problem = ""
     if shard.settings.migration_policy not in UPGRADING:
         problem = "group.consumer.migration.policy does not allow it"
@@ -142,8 +143,9 @@ def _take_over(draft: Draft, classic: Group, turn: Turn) -> None:
 def _converted(
     member: ClassicMember, classic: Group, image: ClusterImage, taken: set[Part]
 ) -> ConsumerMember:
-    """A member of a classic group as one of a consumer group. Raises RemoteProtocolError when its
-    metadata is malformed, and ApiError when the group depends on the assignor of its members."""
+    """Convert a member of a classic group to one of a consumer group. Raises RemoteProtocolError
+    when its metadata is malformed, and ApiError when the group depends on the assignor of its
+    members."""
     if user_data_of(member.assignment):
         raise ApiError(
             ErrorCode.GROUP_ID_NOT_FOUND,
@@ -171,7 +173,7 @@ def _converted(
 
 
 def parts_of(partitions: Iterable[TopicPartition], image: ClusterImage) -> set[Part]:
-    """The partitions with topic ids instead of names. Deleted topics are left out."""
+    """Return the partitions with topic ids instead of names. Deleted topics are left out."""
     return {
         (TopicId(image.topics[tp.topic].id), tp.partition)
         for tp in partitions
@@ -196,7 +198,8 @@ def _end_classic(shard: GroupTable, classic: Group, group: ConsumerGroup, turn: 
 
 
 def may_downgrade(shard: GroupTable, group: ConsumerGroup, gone: Collection[str]) -> bool:
-    """Whether only classic members are left without `gone`, and the group may be converted."""
+    """Whether a consumer group may become a classic group once the members `gone` have left. Only
+    classic members may remain."""
     left = [member for member in group.members.values() if member.id not in gone]
     return (
         bool(left)

@@ -26,7 +26,8 @@ class Draft:
     def __init__(
         self, shard: GroupTable, group: ConsumerGroup, before: Sequence[Record] = ()
     ) -> None:
-        """`before` has records that delete a classic group, if this group replaces one."""
+        """Begin a change of `group`. `before` has the records that delete a classic group, if this
+        group replaces one."""
         self.shard = shard
         self.group = group
         self.records = records_of(group.TYPE)

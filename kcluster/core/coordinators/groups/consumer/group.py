@@ -62,9 +62,9 @@ class ClockKind(enum.Enum):
     """What a member must do before its deadline. The values are the causes that events show."""
 
     SESSION = "its session has expired"
-    """It must send a request."""
+    """The member must send a request before its session times out."""
     REBALANCE = "it did not give up its partitions in time"
-    """It must give up partitions."""
+    """The member must revoke partitions before its rebalance timeout."""
     JOIN = "it did not join again in time"
     """A classic member must join again."""
     SYNC = "it did not ask for its assignment in time"
@@ -72,13 +72,13 @@ class ClockKind(enum.Enum):
 
 
 class ClockShard(Protocol):
-    """What a clock uses of the shard of its group."""
+    """The part of a group's shard that is told when a member misses a deadline."""
 
     def deadline_missed(self, clock: Clock, turn: Turn) -> None: ...
 
 
 class Clock(Waiter):
-    """A deadline for a member of a consumer group. `clocks.py` starts and stops it."""
+    """A deadline for a member of a consumer group. `deadlines.py` starts and stops it."""
 
     shard: ClockShard
     group: ConsumerGroup
@@ -94,7 +94,7 @@ class Clock(Waiter):
 
 
 class Resolved(msgspec.Struct, frozen=True):
-    """The topics that match a pattern."""
+    """The topics that match a member's subscription pattern."""
 
     topics: tuple[str, ...]
     version: int
@@ -191,14 +191,14 @@ class ConsumerGroup:
         return self.is_empty and not self.epoch and not self.offsets
 
     def expiry(self) -> Expiry:
-        """Which offsets may expire. Their retention time always counts from the commit, as in
-        Kafka."""
+        """Return which offsets may expire. Their retention time always counts from the commit, as
+        in Kafka."""
         return Expiry(self.subscribed_topics(), -1)
 
     # --- members --------------------------------------------------------------------------
 
     def find(self, member_id: str, instance_id: str | None = None) -> ConsumerMember:
-        """The member that a request names. Raises ApiError with UNKNOWN_MEMBER_ID, or with
+        """Return the member that a request names. Raises ApiError with UNKNOWN_MEMBER_ID, or with
         FENCED_INSTANCE_ID when another client uses its instance id now (KIP-345)."""
         if instance_id is not None:
             current = self.facts.static.get(instance_id)
@@ -221,7 +221,7 @@ class ConsumerGroup:
         return member
 
     def topics_of(self, member: ConsumerMember) -> Iterable[str]:
-        """The topics that a member subscribes to, by name or by pattern."""
+        """Return the topics that a member subscribes to, by name or by pattern."""
         resolved = self.facts.patterns.get(member.pattern) if member.pattern else None
         return {*member.topics, *(resolved.topics if resolved is not None else ())}
 
@@ -232,7 +232,7 @@ class ConsumerGroup:
         return topics
 
     def watched_topics(self) -> Collection[str]:
-        """The topics on whose partitions the target assignment depends."""
+        """Return the topics on whose partitions the target assignment depends."""
         return self.subscribed_topics()
 
     def session_timeout_ms(self, settings: GroupSettings) -> int:
@@ -242,14 +242,16 @@ class ConsumerGroup:
         return settings.consumer_max_size
 
     def partitions_of(self, parts: Iterable[Part], image: ClusterImage) -> list[TopicPartition]:
-        """The partitions that a member with these parts reads, without those of deleted topics."""
+        """Return the named partitions that a member with the assignment `parts` reads, without
+        those of deleted topics."""
         names = image.topic_names
         return [TopicPartition(names[id], index) for id, index in sorted(parts) if id in names]
 
     def step(
         self, member: ConsumerMember, target: frozenset[Part], owned: Collection[Part] | None
     ) -> ConsumerMember:
-        """The member after its next step towards `target`: see `reconcile`."""
+        """Return the member after its next step towards the assignment `target`: see
+        `reconcile`."""
         epoch = self.assignment_epoch
         return reconcile(member, epoch, target, lambda part: self.is_free(part, member.id), owned)
 
@@ -261,7 +263,8 @@ class ConsumerGroup:
         return self.facts.holders.get(part) in (None, member_id)
 
     def preferred_assignor(self, known: tuple[str, ...]) -> str:
-        """The assignor that most members ask for; the first of `known` when none asks for one."""
+        """Return the assignor that most members ask for, or the first of `known` if none asks for
+        one."""
         votes = Counter(
             member.assignor for member in self.facts.members.values() if member.assignor in known
         )
@@ -301,7 +304,8 @@ class ConsumerGroup:
             facts.holders[part] = member.id
 
     def _held_alone(self, member: ConsumerMember) -> Iterable[Part]:
-        """The parts of a member that no other member may have at the same time."""
+        """Return the member's partitions (or tasks) that no other member may have at the same
+        time."""
         return (*member.assigned, *member.revoking)
 
     def drop_member(self, member_id: str) -> None:
@@ -334,8 +338,8 @@ class ConsumerGroup:
 
 
 def metadata_hash(topics: Iterable[str], image: ClusterImage) -> int:
-    """A hash of these topics and their partitions; 0 when none exists. Kafka computes it in another
-    way, so its coordinator would make a new assignment after reading this log."""
+    """Return a hash of these topics and their partitions, or 0 when none exists. Kafka computes it
+    in another way, so its coordinator would make a new assignment after reading this log."""
     known = [image.topics[name] for name in sorted(topics) if name in image.topics]
     if not known:
         return 0

@@ -68,7 +68,8 @@ def heartbeat(
 
 
 def check(request: ConsumerGroupHeartbeatRequest, version: int, assignors: Collection[str]) -> None:
-    """Raises ApiError with INVALID_REQUEST or UNSUPPORTED_ASSIGNOR, and with Kafka's messages."""
+    """Validate a ConsumerGroupHeartbeat request. Raises ApiError with INVALID_REQUEST or
+    UNSUPPORTED_ASSIGNOR, and with Kafka's messages."""
     epoch = request.member_epoch
     says_id = version >= OWN_IDS_VERSION or epoch > JOINS or epoch == LEAVES
     names: list[tuple[str, str | None]] = [
@@ -171,7 +172,7 @@ def _owned(request: ConsumerGroupHeartbeatRequest) -> set[Part] | None:
 def _said(
     member: ConsumerMember, request: ConsumerGroupHeartbeatRequest, client_id: str, client_host: str
 ) -> ConsumerMember:
-    """The member with the properties that the request changes."""
+    """Return the member with the properties that a heartbeat changes."""
     names = request.subscribed_topic_names
     timeout_ms = request.rebalance_timeout_ms
     return msgspec.structs.replace(
@@ -189,7 +190,8 @@ def _said(
 
 
 def said_or(said: T | None, known: T) -> T:
-    """The value of a field that is null in a heartbeat when it has not changed."""
+    """Return the value that a heartbeat has sent, or the known one if the field is null, which
+    means unchanged."""
     return said if said is not None else known
 
 

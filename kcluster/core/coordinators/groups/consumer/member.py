@@ -39,7 +39,8 @@ Held = Mapping[Part, int]
 
 
 class MemberState(enum.IntEnum):
-    """The values are those in the records of the log."""
+    """A member's progress towards its target assignment. The values are those in the log's
+    records."""
 
     STABLE = 0
     UNREVOKED_PARTITIONS = 1
@@ -60,10 +61,10 @@ class StreamsTerms(msgspec.Struct, frozen=True):
     """Properties that only a member of a streams group has."""
 
     process_id: str = ""
-    """The instance of the application. Each of its threads is a member."""
+    """The id of the application's instance. Each thread of an instance is a member."""
     topology_epoch: int = -1
     tags: tuple[tuple[str, str], ...] = ()
-    """(key, value), sorted."""
+    """The client tags as (key, value), sorted."""
     endpoint: tuple[str, int] | None = None
     """(host, port) for interactive queries."""
 
@@ -77,13 +78,13 @@ class ConsumerMember(msgspec.Struct, frozen=True):
     topics: tuple[str, ...] = ()
     """The names of the topics that it subscribes to, sorted."""
     pattern: str | None = None
-    """It also subscribes to topics whose names match this regular expression. None or an empty text
-    if it has none."""
+    """A regular expression for further topics that the member subscribes to. None or an empty
+    string if it has none."""
     rebalance_timeout_ms: int = -1
     assignor: str | None = None
     """The assignor that the member asks for, if any."""
     classic: ClassicTerms | None = None
-    """Only for a member of the classic protocol."""
+    """The properties of a member of the classic protocol; None for other members."""
     streams: StreamsTerms = StreamsTerms()
 
     epoch: int = 0

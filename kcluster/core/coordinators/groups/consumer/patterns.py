@@ -27,7 +27,7 @@ PATTERN_MEMORY_BYTES: Final = 1 << 20
 
 
 def check(pattern: str, known: Collection[str]) -> None:
-    """Raises ApiError with INVALID_REGULAR_EXPRESSION when the pattern is invalid, or when the
+    """Raise ApiError with INVALID_REGULAR_EXPRESSION when the pattern is invalid, or when the
     group has too many. `known` are its current patterns."""
     _compile(pattern)
     if pattern not in known and len(known) >= PATTERNS_MAX:
@@ -35,7 +35,8 @@ def check(pattern: str, known: Collection[str]) -> None:
 
 
 def resolve(pattern: str, topics: Iterable[str], sees: Sees = None) -> tuple[str, ...]:
-    """The matching topics, sorted. Raises ApiError, like `check`."""
+    """Return the sorted names of the topics that match `pattern` and that the client may see.
+    Raises ApiError if the pattern is invalid."""
     compiled = _compile(pattern)
     found = sorted(topic for topic in topics if compiled.fullmatch(topic) is not None)
     return tuple(found if sees is None else filter(sees, found))

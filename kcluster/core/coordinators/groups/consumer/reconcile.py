@@ -27,9 +27,9 @@ def reconcile(
     is_free: Callable[[Part], bool],
     owned: Collection[Part] | None,
 ) -> ConsumerMember:
-    """The member after this step. `owned` has the partitions that it says it owns, or is None when
-    its request does not say. `is_free` returns whether no other member has a partition. Raises
-    ApiError with FENCED_MEMBER_EPOCH."""
+    """Return the member after one step towards its target assignment. `owned` has the partitions
+    that it says it owns, or is None when its request does not say. `is_free` returns whether no
+    other member has a partition. Raises ApiError with FENCED_MEMBER_EPOCH."""
     epoch = member.epoch
     match member.state:
         case MemberState.STABLE if epoch == target_epoch:
@@ -59,7 +59,8 @@ def reconcile(
 
 
 def _owns_any(owned: Collection[Part] | None, parts: Iterable[Part]) -> bool:
-    """Whether the member owns any of these, which is assumed when it does not say what it owns."""
+    """Whether the member owns any of `parts`. That is assumed when its request does not say what it
+    owns."""
     return owned is None or any(part in owned for part in parts)
 
 

@@ -36,7 +36,7 @@ _STATES = {state.value: state for state in MemberState}
 
 
 class Records(Protocol):
-    """The module with the records of one type of groups."""
+    """The functions with which a module builds and replays the records of one group type."""
 
     def epoch_entry(self, shard: Any, group: Any, epoch: int, hashed: int) -> Entry: ...
     def member_entry(self, group_id: str, member: ConsumerMember) -> Entry: ...
@@ -130,7 +130,7 @@ def member_tombstones(group_id: str, member_id: str) -> list[Entry]:
 
 
 def group_tombstones(group: ConsumerGroup) -> list[Entry]:
-    """Entries that delete all records of a group; that of the group itself is last."""
+    """Return the entries that delete all records of a group. That of the group itself is last."""
     id = group.id
     members = list(group.facts.members)
     return [
@@ -144,7 +144,7 @@ def group_tombstones(group: ConsumerGroup) -> list[Entry]:
 
 
 def by_topic(parts: Iterable[Part]) -> Iterator[tuple[TopicId, list[int]]]:
-    """(topic id, partition indexes) of each topic, all sorted."""
+    """Yield (topic id, partition indexes) for each topic in `parts`, all sorted."""
     topics: dict[TopicId, list[int]] = {}
     for topic, partition in sorted(parts):
         topics.setdefault(topic, []).append(partition)
@@ -250,8 +250,8 @@ def _standing(
 
 
 def _held(told: list[wire.TopicPartitions], epoch: int) -> dict[Part, int]:
-    """{partition: epoch}. Records of Kafka before 4.3 have no epochs for partitions; the member's
-    epoch is used instead."""
+    """Return {partition: the epoch in which it was assigned} from a record. Records of Kafka before
+    4.3 have no epochs for partitions, so the member's `epoch` is used instead."""
     held: dict[Part, int] = {}
     for each in told:
         epochs = each.assignment_epochs

@@ -28,8 +28,8 @@ MISSED: Final = {
     ClockKind.JOIN.value: MemberChange.JOINED_TOO_LATE,
     ClockKind.SYNC.value: MemberChange.SYNCED_TOO_LATE,
 }
-"""By the cause for which a member is removed. With any other cause, it has left; a reason of
-its own then follows a colon."""
+"""The change to trace for each cause for which a member is removed. With any other cause the member
+has left, and its own reason then follows a colon."""
 
 
 def subscribed(group: ConsumerGroup, member: ConsumerMember, turn: Turn, *, is_new: bool) -> None:
@@ -47,7 +47,7 @@ def moved(
     member: ConsumerMember,
     turn: Turn,
 ) -> None:
-    """A member has moved one step towards its target."""
+    """Trace the partitions that a member has lost and gained in one step towards its target."""
     had = set() if before.epoch == JOINS else set(before.assigned)
     _stop(shard, group, member, had.difference(member.assigned), turn.now_ms)
     gained = group.partitions_of(member.assigned.keys() - had, shard.image())
@@ -61,7 +61,7 @@ def went_away(shard: GroupTable, group: ConsumerGroup, member: ConsumerMember, t
 
 
 def came_back(shard: GroupTable, group: ConsumerGroup, old: ConsumerMember, turn: Turn) -> None:
-    """A static member has taken the place of `old`."""
+    """Trace that a static member has rejoined and replaced `old`."""
     heard_ms = group.heard_ms.pop(old.id, turn.now_ms)
     waited_ms = -1 if old.is_away else turn.now_ms - heard_ms
     handovers_of(group).change(turn, old, MemberChange.CAME_BACK, "", waited_ms)

@@ -54,7 +54,7 @@ FENCE_AGAIN_MS: Final = 500
 
 
 def check_room(shard: GroupTable, group: ConsumerGroup, member_id: str) -> None:
-    """Raises ApiError with GROUP_MAX_SIZE_REACHED when the group has no room for this member."""
+    """Raise ApiError with GROUP_MAX_SIZE_REACHED if the group is too full for this member."""
     limit = min(group.max_size(shard.settings), LIMITS.group_members)
     if len(group.members) >= limit and member_id not in group.members:
         raise ApiError(
@@ -70,7 +70,7 @@ def find_member(
     epoch: int,
     owned: Collection[Part] | None,
 ) -> ConsumerMember:
-    """The member that sends a heartbeat with this epoch, existing or new. Raises ApiError.
+    """Return the member that sends a heartbeat with this epoch, existing or new. Raises ApiError.
 
     A member may always join again (STR-1). Its previous epoch is accepted when it owns only
     assigned partitions, because the response with its current epoch may have been lost."""
@@ -97,8 +97,8 @@ def find_member(
 def static_member(
     draft: Draft, member_id: str, instance_id: str, *, is_classic: bool
 ) -> ConsumerMember:
-    """The static member that joins. If its instance id is known, it replaces the former member.
-    Raises ApiError with UNRELEASED_INSTANCE_ID when that is still in the group."""
+    """Return the static member that joins. If its instance id is known, it replaces the former
+    member. Raises ApiError with UNRELEASED_INSTANCE_ID when that is still in the group."""
     group = draft.group
     old_id = group.facts.static.get(instance_id)
     if old_id is None:
@@ -253,7 +253,8 @@ def renew_session(
 
 
 def _watch(shard: GroupTable, group: ConsumerGroup, member: ConsumerMember, turn: Turn) -> None:
-    """Limit the time for giving up partitions. Classic members have other deadlines."""
+    """Start or stop the member's deadline for revoking partitions. Classic members have other
+    deadlines."""
     if member.classic is not None:
         return
     if member.state is MemberState.UNREVOKED_PARTITIONS:
@@ -302,7 +303,8 @@ def leave(
     done: Callable[[Turn, ErrorCode], None],
     cause: str = "it left",
 ) -> None:
-    """A member leaves with the epoch LEAVES or LEAVES_FOR_A_WHILE. Raises ApiError."""
+    """Remove a member that leaves with the epoch LEAVES. With LEAVES_FOR_A_WHILE, keep its
+    partitions until it returns. Raises ApiError."""
     if epoch == LEAVES:
         fence(shard, group, [member], turn, cause, done)
         return

@@ -19,7 +19,8 @@ SIMPLE: Final = "simple"
 def assign(
     subscriptions: Mapping[str, Collection[TopicId]], partitions: Collection[Part]
 ) -> dict[str, frozenset[Part]]:
-    """The partitions of each member. `subscriptions` has the topics of each member by its id."""
+    """Compute the partitions of each member of a share group. `subscriptions` has the topics of
+    each member by its id."""
     readers: dict[TopicId, tuple[str, ...]] = {}
     pools: dict[tuple[str, ...], list[Part]] = {}
     for topic, index in sorted(partitions):

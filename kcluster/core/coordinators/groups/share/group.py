@@ -86,7 +86,7 @@ class ShareGroup:
     # --- entries --------------------------------------------------------------------------
 
     def epoch_entry(self) -> Entry:
-        """The entry that begins the group's next epoch."""
+        """Return the entry that begins the group's next epoch."""
         epoch = self.epoch % 0x7FFFFFFF + 1
         return wire.ShareGroupMetadataKey(self.id), wire.ShareGroupMetadataValue(epoch)
 
@@ -101,7 +101,8 @@ class ShareGroup:
         return key, wire.ShareGroupTargetAssignmentMemberValue(topics)
 
     def states_entry(self, states: States, names: Mapping[bytes, str]) -> Entry:
-        """`names` has the name of each topic by its id. Deleted topics are left out."""
+        """Return the entry that stores which partitions have a state. `names` has the name of each
+        topic by its id. Deleted topics are left out."""
 
         def listed(parts: Iterable[Part]) -> list[wire.TopicPartitionsInfo]:
             return [
@@ -118,7 +119,7 @@ class ShareGroup:
         return wire.ShareGroupStatePartitionMetadataKey(self.id), value
 
     def tombstones(self) -> list[Entry]:
-        """The entries that delete a group without members."""
+        """Return the entries that delete a group without members."""
         return [
             (wire.ShareGroupStatePartitionMetadataKey(self.id), None),
             (wire.ShareGroupMetadataKey(self.id), None),

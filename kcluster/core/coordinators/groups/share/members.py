@@ -41,7 +41,8 @@ INITIALIZING_MS: Final = 50
 
 
 def check(request: ShareGroupHeartbeatRequest) -> None:
-    """Raises ApiError with INVALID_REQUEST, and with Kafka's messages."""
+    """Validate a ShareGroupHeartbeat request. Raises ApiError with INVALID_REQUEST, and with
+    Kafka's messages."""
     names = {"MemberId": request.member_id, "GroupId": request.group_id, "RackId": request.rack_id}
     problems = [
         f"{name} can't be empty."
@@ -64,7 +65,7 @@ def heartbeat(
     turn: Turn,
     respond: Callable[[Turn, ShareGroupHeartbeatResponse], None],
 ) -> None:
-    """Handle a heartbeat that has passed `check`. Raises ApiError."""
+    """Handle a heartbeat that has passed `validate_request`. Raises ApiError."""
     member_id, epoch = request.member_id, request.member_epoch
     group = table.find(request.group_id, creates=epoch == JOINS)
     _check_member(table, group, member_id, epoch)
@@ -102,7 +103,7 @@ def loaded(table: ShareTable, turn: Turn) -> None:
 
 
 def _check_member(table: ShareTable, group: ShareGroup, member_id: str, epoch: int) -> None:
-    """Raises ApiError unless the member may send a heartbeat with this epoch."""
+    """Raise ApiError unless the member may send a heartbeat with this epoch."""
     if epoch == JOINS:
         limit = table.broker.settings_of(group.id).max_size
         if len(group.members) >= limit and member_id not in group.members:
@@ -189,7 +190,7 @@ def _advance(
 
 
 def _moves(group: ShareGroup, target: Mapping[str, frozenset[Part]]) -> list[Entry]:
-    """The entries that give the group this assignment."""
+    """Return the entries that change the group's assignment to `target`."""
     return [
         group.target_entry(id, target.get(id))
         for id in {**group.target, **target}

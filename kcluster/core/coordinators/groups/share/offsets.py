@@ -34,7 +34,7 @@ AGAIN_MS: Final = 500
 
 
 def partitions_of(image: ClusterImage, topics: Iterable[TopicId]) -> frozenset[Part]:
-    """All partitions of those of the topics that exist."""
+    """Return all partitions of the given topics. Topics that do not exist are left out."""
     found = filter(None, map(image.topic_by_id, topics))
     return frozenset((TopicId(topic.id), index) for topic in found for index in topic.partitions)
 
@@ -43,7 +43,8 @@ def partitions_of(image: ClusterImage, topics: Iterable[TopicId]) -> frozenset[P
 
 
 def find_idle(table: ShareTable, group_id: str, *, creates: bool = False) -> ShareGroup:
-    """The group of this id. Raises ApiError when it has members, or is making another change."""
+    """Return the share group with this id. Raises ApiError when it has members, or is making
+    another change."""
     group = table.find(group_id, creates=creates)
     if group.members:
         raise ApiError(ErrorCode.NON_EMPTY_GROUP, "The group is not empty.")
@@ -100,7 +101,8 @@ def carry_out(
     *,
     ends_group: bool = False,
 ) -> None:
-    """Make the change that `group.states` lists, if there is one. `starts` are those of a reset."""
+    """Send the change that `group.states` lists, if any, to the share coordinators. `starts` are
+    the start offsets of a reset."""
     if not group.states.is_changing:
         return
 
@@ -141,8 +143,8 @@ def _commands(table: ShareTable, group: ShareGroup, starts: Mapping[Part, int]) 
 
 
 def first_start(*, is_added: bool) -> int:
-    """Where a partition without a state begins. One that was added to a topic of the group begins
-    with its first record, which Kafka 4.3 may skip (SHR-3, KAFKA-20742)."""
+    """Return the start offset for a partition that has no state yet. One that was added to a topic
+    of the group begins with its first record, which Kafka 4.3 may skip (SHR-3, KAFKA-20742)."""
     return 0 if is_added else NO_START
 
 

@@ -29,12 +29,12 @@ class ShareSettings(msgspec.Struct, frozen=True):
     is_read_committed: bool
     may_renew: bool
     dead_letter_topic: str
-    """Empty when the group has none."""
+    """The name of the group's dead-letter topic; empty when it has none."""
     copies_dead_letters: bool
 
 
 def settings_of(broker: Settings, own: Mapping[str, str]) -> ShareSettings:
-    """The settings of a group that has the configs `own`."""
+    """Return the effective settings of a share group whose own configs are `own`."""
 
     def number(name: str) -> int:
         return broker.group_int(name, own)

@@ -22,7 +22,8 @@ if TYPE_CHECKING:
 
 
 class Broker(Protocol):
-    """What share groups use of the broker that coordinates them."""
+    """The part of a broker that its share groups use: metadata, settings and the share
+    coordinators."""
 
     @property
     def image(self) -> ClusterImage: ...
@@ -37,15 +38,16 @@ class Broker(Protocol):
 
 class ShareTable:
     def __init__(self, shard: Shard, broker: Broker, exists: Callable[[str], bool]) -> None:
-        """`exists` says whether a group of any type has an id."""
+        """Create an empty table. `exists` says whether a group of any type has a given id."""
         self.shard = shard
         self.broker = broker
         self._exists = exists
         self.groups: dict[str, ShareGroup] = {}
 
     def find(self, id: str, *, creates: bool = False) -> ShareGroup:
-        """The group of this id. If `creates`, a missing group is new, and exists from its first
-        record on. Raises ApiError with GROUP_ID_NOT_FOUND, or when there are too many groups."""
+        """Return the share group with this id. If `creates`, a missing group is new, and exists
+        from its first record on. Raises ApiError with GROUP_ID_NOT_FOUND, or when there are too
+        many groups."""
         group = self.groups.get(id)
         if group is not None:
             return group
@@ -81,7 +83,8 @@ class ShareTable:
             group.is_stale = True
 
     def discard(self, turn: Turn) -> None:
-        """This broker no longer coordinates the groups."""
+        """Drop all groups and fail their waiting requests, because this broker no longer
+        coordinates them."""
         for group in self.groups.values():
             for heard in group.heard.values():
                 self.shard.deadlines.remove(heard.session)

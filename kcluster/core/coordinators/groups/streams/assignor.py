@@ -22,7 +22,7 @@ Holders = dict[Task, list[str]]
 
 
 class Tasks(msgspec.Struct, frozen=True):
-    """The tasks of one member."""
+    """The active and the standby tasks of one member."""
 
     active: frozenset[Task] = frozenset()
     standby: frozenset[Task] = frozenset()
@@ -36,7 +36,7 @@ def assign(
     standby_replicas: int,
     offsets: Mapping[str, Mapping[Task, int]],
 ) -> dict[str, Tasks]:
-    """The new target of each member.
+    """Compute the new target assignment of each member.
 
     `processes` has the process id of each member, `previous` its last target, and `offsets` the
     changelog offsets of the states on its disk. `tasks` has the number of tasks of each
@@ -64,7 +64,7 @@ def assign(
 
 
 class Placement:
-    """The tasks that the members have got so far."""
+    """Places tasks on members, and counts those that each member has got so far."""
 
     def __init__(self, processes: Mapping[str, str]) -> None:
         self._processes = processes

@@ -53,7 +53,8 @@ def tasks_of(parts: Iterable[Part], role: bytes) -> list[Task]:
 
 
 def parts_of(*lists: Iterable[wire.TaskIds]) -> frozenset[Part]:
-    """The parts in the lists of active, standby and warm-up tasks of a message or a record."""
+    """Merge the lists of active, standby and warm-up tasks of a message or a record into one set,
+    in which each task is tagged with its role."""
     return frozenset(
         part_of(role, (each.subtopology_id, index))
         for role, listed in zip(ROLES, lists, strict=True)
@@ -63,7 +64,7 @@ def parts_of(*lists: Iterable[wire.TaskIds]) -> frozenset[Part]:
 
 
 def task_lists(parts: Iterable[Part]) -> list[list[wire.TaskIds]]:
-    """The reverse of `parts_of`."""
+    """Split a set of tasks into the active, standby and warm-up lists of a message or a record."""
     lists: dict[bytes, list[wire.TaskIds]] = {role: [] for role in ROLES}
     for name, indexes in by_topic(parts):
         lists[name[:1]].append(wire.TaskIds(name[1:].decode(), indexes))
@@ -96,11 +97,12 @@ class StreamsGroup(ConsumerGroup):
     facts: StreamsFacts
 
     def __init__(self, id: str, offsets: Offsets | None = None) -> None:
-        """No record stores the attributes besides `facts`, as in Kafka."""
+        """Create an empty group. As in Kafka, records store only `facts`, and none of the other
+        attributes."""
         super().__init__(id, offsets)
         self.facts = StreamsFacts()
         self.shutdown_by: str | None = None
-        """The member that has asked all members to end."""
+        """The member that has asked all members to shut down."""
         self.delayed_until_ms = 0
         """When the initial rebalance delay ends."""
         self.task_offsets: dict[str, dict[Task, int]] = {}
@@ -143,7 +145,8 @@ class StreamsGroup(ConsumerGroup):
         return self._configured
 
     def basis(self, settings: GroupSettings, image: ClusterImage) -> Basis:
-        """The basis that a new epoch would have."""
+        """Return the validated topology epoch and the settings with which a new group epoch would
+        be assigned."""
         own = settings.streams_of(self.id)
         configs = [wire.KeyValue("num.standby.replicas", str(own.standby_replicas))]
         if own.rack_tags:
@@ -153,7 +156,7 @@ class StreamsGroup(ConsumerGroup):
     def partitions_of(
         self, parts: Iterable[Part], image: ClusterImage, role: bytes = ACTIVE
     ) -> list[TopicPartition]:
-        """The input partitions of the tasks in one role."""
+        """Return the input partitions of the tasks in one role."""
         return [
             TopicPartition(name, index)
             for subtopology, index in sorted(tasks_of(parts, role))
@@ -162,7 +165,7 @@ class StreamsGroup(ConsumerGroup):
         ]
 
     def endpoints(self, image: ClusterImage) -> tuple[int, list[wire.EndpointToPartitions]]:
-        """Where interactive queries find each partition, and the epoch of this information.
+        """Return an epoch, and the endpoints at which interactive queries find each partition.
 
         The epoch is a checksum. Kafka's is a counter that a new coordinator begins anew, so that a
         member can take other information for the one that it has."""
@@ -205,9 +208,10 @@ class StreamsGroup(ConsumerGroup):
     def step(
         self, member: ConsumerMember, target: frozenset[Part], owned: Collection[Part] | None
     ) -> ConsumerMember:
-        """A task that stays with its member changes its role in one step, so that the member keeps
-        its state open. A standby task goes on until it becomes active, and an active task becomes a
-        standby task in the response that revokes it."""
+        """Return the member after its next step towards `target`. ¶ A task that stays with its
+        member changes its role in one step, so that the member keeps its state open. A standby task
+        goes on until it becomes active, and an active task becomes a standby task in the response
+        that revokes it."""
         promoted = {each for each in member.assigned if _in_role(ACTIVE, each) in target} - target
         moved = super().step(member, target | promoted, owned)
         if moved is member:

@@ -60,7 +60,8 @@ MISSING_TAGS_VERSION: Final = 1
 
 
 def check(request: StreamsGroupHeartbeatRequest) -> None:
-    """Raises ApiError with INVALID_REQUEST or STREAMS_INVALID_TOPOLOGY."""
+    """Validate a StreamsGroupHeartbeat request. Raises ApiError with INVALID_REQUEST or
+    STREAMS_INVALID_TOPOLOGY."""
     epoch, joins = request.member_epoch, request.member_epoch == JOINS
     subtopologies = request.topology.subtopologies if request.topology else []
     lists = request.active_tasks, request.standby_tasks, request.warmup_tasks
@@ -89,7 +90,7 @@ def check(request: StreamsGroupHeartbeatRequest) -> None:
 
 
 def check_before_4_4(request: StreamsGroupHeartbeatRequest) -> None:
-    """Raises ApiError with INVALID_REQUEST for the fields that Kafka 4.2 and 4.3 do not support
+    """Raise ApiError with INVALID_REQUEST for the fields that Kafka 4.2 and 4.3 do not support
     (`throwIfStreamsGroupHeartbeatRequestIsUsingUnsupportedFeatures`)."""
     rules = [
         (request.instance_id is not None, "Static membership is not yet supported."),
@@ -111,8 +112,8 @@ def heartbeat(
     turn: Turn,
     respond: Respond,
 ) -> None:
-    """Handle a heartbeat that has passed `check`. `respond` is called when its content is
-    committed. Raises ApiError."""
+    """Handle a heartbeat that has passed `validate_request`. `respond` is called when its content
+    is committed. Raises ApiError."""
     member_id, epoch = request.member_id, request.member_epoch
     response = StreamsGroupHeartbeatResponse(member_id=member_id, member_epoch=epoch)
 
@@ -169,7 +170,7 @@ def heartbeat(
 def _said(
     member: ConsumerMember, request: StreamsGroupHeartbeatRequest, client_id: str, client_host: str
 ) -> ConsumerMember:
-    """The member with the properties that the request changes."""
+    """Return the member with the properties that a heartbeat changes."""
     terms, tags, timeout_ms = member.streams, request.client_tags, request.rebalance_timeout_ms
     endpoint = records.address(request.user_endpoint)
     return msgspec.structs.replace(
@@ -223,7 +224,7 @@ def _advance(
 
 
 def _for_assignor(member: ConsumerMember) -> tuple[object, ...]:
-    """The properties of a member whose change begins a new epoch."""
+    """Return the properties of a member whose change begins a new group epoch."""
     return member.rack_id, msgspec.structs.replace(member.streams, endpoint=None)
 
 

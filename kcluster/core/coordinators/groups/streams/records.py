@@ -112,7 +112,7 @@ def member_tombstones(group_id: str, member_id: str) -> list[Entry]:
 
 
 def group_tombstones(group: StreamsGroup) -> list[Entry]:
-    """Entries that delete all records of a group without members, in Kafka's order."""
+    """Return the entries that delete all records of a group without members, in Kafka's order."""
     assert not group.members
     return [
         (wire.StreamsGroupTargetAssignmentMetadataKey(group.id), None),

@@ -26,12 +26,13 @@ from kcluster.wire.messages.streams_group_heartbeat import (
 )
 
 MOST_TASKS: Final = LIMITS.cluster_partitions
-"""Each task of Kafka Streams has a partition of its own, so no application has more."""
+"""The largest number of tasks in a topology. Each task of Kafka Streams has a partition of its own,
+so no application has more."""
 UNKNOWN_COUNTS: Final = "Failed to compute number of partitions for all repartition topics"
 
 
 class ConfiguredTopology(msgspec.Struct, frozen=True):
-    """What follows from a topology and the topics that exist."""
+    """The tasks and the internal topics that follow from a topology and the topics that exist."""
 
     tasks: dict[str, int] = {}
     """The number of tasks of each subtopology; empty unless the source topics exist and fit."""
@@ -50,13 +51,13 @@ class _MispartitionedError(Exception):
 
 
 def required_topics(subtopologies: Sequence[Subtopology]) -> frozenset[str]:
-    """The source topics and the internal topics."""
+    """Return the names of a topology's source topics and internal topics."""
     sources = frozenset(name for each in subtopologies for name in each.source_topics)
     return sources.union(_internal(subtopologies))
 
 
 def check(subtopologies: Sequence[Subtopology]) -> None:
-    """Raises ApiError with STREAMS_INVALID_TOPOLOGY if no topics can make the topology work."""
+    """Raise ApiError with STREAMS_INVALID_TOPOLOGY if no topics can make the topology work."""
     if len({each.subtopology_id for each in subtopologies}) < len(subtopologies):
         raise _invalid("Two subtopologies have the same id.")
     for each in subtopologies:
@@ -80,8 +81,8 @@ def check(subtopologies: Sequence[Subtopology]) -> None:
 def configure(
     subtopologies: Sequence[Subtopology], counts: Mapping[str, int]
 ) -> ConfiguredTopology:
-    """Configure a topology that has passed `check`. `counts` has the number of partitions of each
-    required topic that exists."""
+    """Derive the tasks and the internal topics of a topology that has passed `validate_topology`.
+    `counts` has the number of partitions of each required topic that exists."""
     absent = {name for each in subtopologies for name in each.source_topics if name not in counts}
     if absent:
         text = f"Source topics {_summary(absent)} are missing."
@@ -110,7 +111,7 @@ def configure(
 def _decide(
     subtopologies: Sequence[Subtopology], counts: Mapping[str, int]
 ) -> tuple[dict[str, int], dict[str, int]]:
-    """The number of tasks of each subtopology, and of partitions of each internal topic."""
+    """Return the number of tasks of each subtopology, and of partitions of each internal topic."""
     decided = _repartition_counts(subtopologies, counts)
     fixed = _fixed(subtopologies)
     fixed_counts = {counts.get(name, count) for name, count in fixed.items()}
@@ -155,7 +156,7 @@ def _decide(
 def _repartition_counts(
     subtopologies: Sequence[Subtopology], counts: Mapping[str, int]
 ) -> dict[str, int]:
-    """The number of partitions of each repartition topic, before co-partitioning.
+    """Return the number of partitions of each repartition topic, before co-partitioning.
 
     Kafka goes through the subtopologies in rounds, and decides as soon as any input of one is
     known. A queue gives the same order without visiting a subtopology twice."""
@@ -193,7 +194,7 @@ def _repartition_counts(
 
 
 def _copartitioned(subtopology: Subtopology) -> list[list[str]]:
-    """The sorted names of the topics in each co-partition group that has any."""
+    """Return the sorted names of the topics in each co-partition group that has any."""
     repartitioned = [topic.name for topic in subtopology.repartition_source_topics]
     groups = []
     for group in subtopology.copartition_groups:
@@ -210,7 +211,7 @@ def _copartitioned(subtopology: Subtopology) -> list[list[str]]:
 
 
 def _in_order(subtopologies: Sequence[Subtopology]) -> list[Subtopology]:
-    """Kafka Streams numbers its subtopologies, but sends them in any order."""
+    """Sort subtopologies by their numeric ids, because Kafka Streams sends them in any order."""
     return sorted(subtopologies, key=lambda each: (len(each.subtopology_id), each.subtopology_id))
 
 
@@ -228,7 +229,7 @@ def _internal(subtopologies: Sequence[Subtopology]) -> dict[str, TopicInfo]:
 
 
 def _fixed(subtopologies: Sequence[Subtopology]) -> dict[str, int]:
-    """The repartition topics whose number of partitions the topology gives."""
+    """Return the partition count of each repartition topic for which the topology sets one."""
     topics = (topic for each in subtopologies for topic in each.repartition_source_topics)
     return {topic.name: topic.partitions for topic in topics if topic.partitions}
 
