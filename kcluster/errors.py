@@ -226,12 +226,12 @@ class InvalidRecords(ApiError):
         code = ErrorCode.INVALID_RECORD if code is None else code
         message = "One or more records have been rejected due to invalid timestamp"
         if code != ErrorCode.INVALID_TIMESTAMP:
-            shown = ", ".join(
+            examples = ", ".join(
                 f"RecordError(batchIndex={index}, message='{why}')" for index, why in records[:3]
             )
             message = (
                 f"One or more records have been rejected due to {len(records)} record errors in"
-                f" total, and only showing the first three errors at most: [{shown}]"
+                f" total, and only showing the first three errors at most: [{examples}]"
             )
         super().__init__(code, message)
         self.records = records
@@ -433,4 +433,4 @@ Apache Kafka 4.4 are the subclasses of `RetriableException`."""
 def error_name(code: int) -> str:
     """Return Kafka's name of an error code, or "error 140" for one that is newer than
     `ErrorCode`."""
-    return next((each.name for each in ErrorCode if each == code), f"error {code}")
+    return next((error.name for error in ErrorCode if error == code), f"error {code}")

@@ -104,9 +104,11 @@ def unused_parent_file() -> str:
     the user does not expect.
     """
     with contextlib.suppress(OSError):  # The working directory may be deleted.
-        for place in [] if Path(PROJECT_FILE).is_file() else Path.cwd().parents:
-            if (place / PROJECT_FILE).is_file():
-                return f"{place / PROJECT_FILE} is not used, because it is not in this directory"
+        for directory in [] if Path(PROJECT_FILE).is_file() else Path.cwd().parents:
+            if (directory / PROJECT_FILE).is_file():
+                return (
+                    f"{directory / PROJECT_FILE} is not used, because it is not in this directory"
+                )
     return ""
 
 
@@ -129,12 +131,12 @@ def remember(arguments: Sequence[str]) -> None:
     _is_saved = False
     _connection = _registry = ()
     command = next((word for word in arguments if not word.startswith("-")), "")
-    for place, word in enumerate(arguments if command in WITH_BOOTSTRAP else ()):
+    for index, word in enumerate(arguments if command in WITH_BOOTSTRAP else ()):
         if word.partition("=")[0] in CONNECTION_OPTIONS:
             has_value = word != "--tls" and "=" not in word
-            _connection += tuple(arguments[place : place + 1 + has_value])
+            _connection += tuple(arguments[index : index + 1 + has_value])
         elif word.startswith("--registry"):
-            words = arguments[place : place + 1 + ("=" not in word)]
+            words = arguments[index : index + 1 + ("=" not in word)]
             _registry += tuple(map(without_password, words))
     remember_target(
         _given(arguments, "b", "--bootstrap") or _given(arguments, "c", "--cluster"),
@@ -176,12 +178,12 @@ def is_local() -> bool:
 
 
 def _given(arguments: Sequence[str], short: str, long: str) -> tuple[str, ...]:
-    for place, word in enumerate(arguments):
+    for index, word in enumerate(arguments):
         if word.startswith(f"{long}="):
             return f"-{short}", word.partition("=")[2]
         is_short = re.fullmatch(rf"-[a-z]*{short}", word) is not None
-        if (word == long or is_short) and place + 1 < len(arguments):
-            return f"-{short}", arguments[place + 1]
+        if (word == long or is_short) and index + 1 < len(arguments):
+            return f"-{short}", arguments[index + 1]
     return ()
 
 
@@ -194,10 +196,10 @@ def quoted(word: str) -> str:
     if word.isprintable() and " -" not in word and "kcluster " not in word:
         return shlex.quote(word)
     parts = (
-        each
-        if each.isprintable() and each not in " '\\"
-        else "".join(f"\\x{byte:02x}" for byte in each.encode(errors="surrogateescape"))
-        for each in word
+        char
+        if char.isprintable() and char not in " '\\"
+        else "".join(f"\\x{byte:02x}" for byte in char.encode(errors="surrogateescape"))
+        for char in word
     )
     return f"$'{''.join(parts)}'"
 
@@ -270,14 +272,14 @@ def program() -> str:
     beside = Path(sys.executable).parent / "kcluster"
     script = Path(sys.argv[0]) if Path(sys.argv[0]).name == "kcluster" else beside
     if os.access(script, os.X_OK):
-        found = None if "UV" in os.environ else _on_path("kcluster")  # `uv run` changes the PATH
-        if found is not None and any(_is_same(found, each) for each in (script, beside)):
+        on_path = None if "UV" in os.environ else _on_path("kcluster")  # `uv run` changes the PATH
+        if on_path is not None and any(_is_same(on_path, path) for path in (script, beside)):
             return "kcluster"
         return _short(script)
     python = Path(sys.executable)
-    found = _on_path(python.name)
+    on_path = _on_path(python.name)
     # The Python of a virtual environment is a link, so the directories have to be compared.
-    is_on_path = found is not None and found.parent == python.parent
+    is_on_path = on_path is not None and on_path.parent == python.parent
     return f"{python.name if is_on_path else _short(python)} -m kcluster.cli.main"
 
 
@@ -300,8 +302,8 @@ def _is_same(one: Path, other: Path) -> bool:
 def _short(file: Path) -> str:
     """Return the shell-quoted path, relative to the working directory or absolute, whichever is
     shorter."""
-    whole = os.path.abspath(file)  # noqa: PTH100 - must not follow links out of a virtual environment
-    relative = os.path.relpath(whole)
+    absolute = os.path.abspath(file)  # noqa: PTH100 - must not follow links out of a virtual environment
+    relative = os.path.relpath(absolute)
     if "/" not in relative:
         relative = f"./{relative}"
-    return shlex.quote(relative if len(relative) + 1 < len(whole) else whole)
+    return shlex.quote(relative if len(relative) + 1 < len(absolute) else absolute)

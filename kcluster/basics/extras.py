@@ -117,23 +117,23 @@ def _uv_tool_again(environment: Path, further: Sequence[str]) -> list[str]:
 
     try:
         tool = tomllib.loads(_text(environment / "uv-receipt.toml"))["tool"]
-        [own] = tool["requirements"]
+        [package] = tool["requirements"]
     except (ValueError, KeyError):
         return []
-    if tool.keys() - {"requirements", "entrypoints", "python"} or own.get("name") != "kcluster":
+    if tool.keys() - {"requirements", "entrypoints", "python"} or package.get("name") != "kcluster":
         return []
     # uv records a branch, tag or commit as the query of the address.
-    git = re.fullmatch(r"([^?#]+)(?:\?(?:rev|branch|tag)=([\w./-]+))?", own.get("git", ""))
-    path = own.get("directory") or own.get("editable") or own.get("path")
+    git = re.fullmatch(r"([^?#]+)(?:\?(?:rev|branch|tag)=([\w./-]+))?", package.get("git", ""))
+    path = package.get("directory") or package.get("editable") or package.get("path")
     if git:
         source = f"git+{git[1]}@{git[2]}" if git[2] else f"git+{git[1]}"
     elif path and Path(path).is_absolute() and Path(path).exists():
         source = path
     else:
         return []
-    extras = {*further, *own.get("extras", ()), *(name for name in EXTRAS if not missing(name))}
+    extras = {*further, *package.get("extras", ()), *(name for name in EXTRAS if not missing(name))}
     options = ["--python", tool["python"]] if "python" in tool else []
-    options += ["--editable"] if "editable" in own else []
+    options += ["--editable"] if "editable" in package else []
     return ["uv", "tool", "install", *options, f"{source}[{','.join(sorted(extras))}]"]
 
 

@@ -66,8 +66,8 @@ def see_fork() -> None:
         return
     with _seeing:
         if not HERE[0]:
-            for each in list(_watched):
-                each.forked()
+            for watched in list(_watched):
+                watched.forked()
             HERE[0] = 1
 
 

@@ -62,11 +62,11 @@ def _search_path() -> list[str]:
     """Return the directories that contain kcluster and its dependencies. If the working directory
     has been deleted, relative entries of `sys.path` are left out."""
     assert kcluster.__file__ is not None
-    found = [os.path.dirname(os.path.dirname(kcluster.__file__))]  # noqa: PTH120 - imports nothing
-    for place in sys.path:
-        if isinstance(place, str):  # Python ignores others, too
+    paths = [os.path.dirname(os.path.dirname(kcluster.__file__))]  # noqa: PTH120 - imports nothing
+    for entry in sys.path:
+        if isinstance(entry, str):  # Python ignores others, too
             try:
-                found.append(os.path.abspath(place))  # noqa: PTH100
+                paths.append(os.path.abspath(entry))  # noqa: PTH100
             except FileNotFoundError:
                 continue
-    return list(dict.fromkeys(found))
+    return list(dict.fromkeys(paths))

@@ -31,11 +31,11 @@ _MS: Final = {
 def number(text: str, *, is_size: bool = False) -> int | float:
     """Parse a count, or a size in bytes. The result is an int if it is whole. Raises ValueError,
     with a message for the user, for any other text."""
-    found = _NUMBER.fullmatch(text.strip())
-    if found is None or (found[4] and not is_size):
+    match = _NUMBER.fullmatch(text.strip())
+    if match is None or (match[4] and not is_size):
         example = "65536, 64k or 1.5M" if is_size else "1000, 1k or 1.5M"
         raise ValueError(f"{text!r} is not a number; numbers look like {example}")
-    sign, digits, unit, _ = found.groups()
+    sign, digits, unit, _ = match.groups()
     factor: int = (1024 if is_size else 1000) ** UNITS[unit.lower()]
     if digits.replace("_", "").isdigit():
         value: int | float = int(digits) * factor
@@ -60,47 +60,47 @@ def size(text: str, what: str, example: str) -> int:
     """Parse a size of at least 1 byte, such as 65536, 64k or 1.5M, or raise UsageError. The error
     shows `what`, the name of the option, and `example`, a correct command."""
     try:
-        found = int(number(text, is_size=True))
-        if not 1 <= found < 1 << 62:
+        value = int(number(text, is_size=True))
+        if not 1 <= value < 1 << 62:
             raise ValueError("it must be at least 1 and less than 2^62")
     except ValueError as problem:
         why = str(problem).removeprefix(f"{text!r} is not a number; ")
         raise InvalidInput(f"{what} {text!r} is not a size", why, example).about(text) from None
-    return found
+    return value
 
 
 def percentage(text: str, what: str, example: str) -> float:
     """Parse a percentage above 0 and up to 100, with or without `%`, into a fraction of 1, or raise
     UsageError. `what` and `example` are as for `parse_size`."""
     try:
-        found = number(text.strip().removesuffix("%")) / 100
+        fraction = number(text.strip().removesuffix("%")) / 100
     except ValueError:
-        found = 0
-    if not 0 < found <= 1:
+        fraction = 0
+    if not 0 < fraction <= 1:
         why = "it must be a number above 0 and up to 100, such as 10% or 0.5%"
         raise InvalidInput(f"{what} {text!r} is not a percentage", why, example).about(text)
-    return found
+    return fraction
 
 
 def milliseconds(text: str) -> int:
     """Parse a duration, such as 500ms, 5s, 1m30s, 7d, 1w or a number of seconds, or raise
     UsageError."""
-    given, at, found = text.strip(), 0, 0.0
-    while at < len(given) or not given:
-        part = _PART.match(given, at)
+    stripped, at, total_ms = text.strip(), 0, 0.0
+    while at < len(stripped) or not stripped:
+        part = _PART.match(stripped, at)
         factor = _MS.get(part[2].lower()) if part is not None else None
         # A number without a unit is valid only if it is the whole text: "90", but not "1m30".
-        is_bare = part is not None and not part[2] and part.end() - at < len(given)
+        is_bare = part is not None and not part[2] and part.end() - at < len(stripped)
         if part is None or factor is None or is_bare:
             raise InvalidInput(
                 f"{text!r} is not a time", "valid times are 500ms, 5s, 1m30s, 2h, 7d or 1w", "5s"
             ).about(text)
-        found += float(part[1].replace("_", "")) * factor
+        total_ms += float(part[1].replace("_", "")) * factor
         at = part.end()
-    if found >= 1e15:
+    if total_ms >= 1e15:
         why = "that is more than 30,000 years"
         raise InvalidInput(f"{text!r} is too long", why, "5s").about(text)
-    return int(found)
+    return int(total_ms)
 
 
 def size_text(count: float | None) -> str:

@@ -66,22 +66,22 @@ class Anomalies:
 
 
 def find(history: History) -> Anomalies:
-    found = Anomalies()
-    _writes(history, found)
-    _offsets(history, found)
-    _polls(history, found)
+    anomalies = Anomalies()
+    _writes(history, anomalies)
+    _offsets(history, anomalies)
+    _polls(history, anomalies)
     for tp, by_broker in sorted(history.logs.items()):
         logs = sorted(by_broker.items()) if tp not in history.compacted else []
         start = history.deleted.get(tp, 0)
-        logs = [(id, [each for each in log if each[0] >= start]) for id, log in logs]
+        logs = [(id, [record for record in log if record[0] >= start]) for id, log in logs]
         for (first, one), (second, other) in pairwise(logs):
             if one != other:
                 at = next((a for a, b in zip(one, other, strict=False) if a != b), None)
                 where = f"first at {at}" if at else f"lengths {len(one)}, {len(other)}"
-                found.add("diverged-logs", f"{tp}: brokers {first} and {second}, {where}")
+                anomalies.add("diverged-logs", f"{tp}: brokers {first} and {second}, {where}")
     for name, example in groups.find(history.groups, _known_offsets(history)):
-        found.add(name, example)
-    return found
+        anomalies.add(name, example)
+    return anomalies
 
 
 def _known_offsets(history: History) -> dict[TopicPartition, list[int]]:
@@ -98,7 +98,7 @@ def _known_offsets(history: History) -> dict[TopicPartition, list[int]]:
     return known
 
 
-def _writes(history: History, found: Anomalies) -> None:
+def _writes(history: History, anomalies: Anomalies) -> None:
     sent_values = {sent.value: sent for sent in history.sends}
     for tp, by_broker in sorted(history.logs.items()):
         for broker, log in sorted(by_broker.items()):
@@ -111,26 +111,28 @@ def _writes(history: History, found: Anomalies) -> None:
                 example = f"{tp} on broker {broker}: {sent.value!r}, acknowledged at {sent.offset}"
                 is_missing = not where and not history.is_gone(tp, sent.offset)
                 if sent.outcome == OK and sent.acks == -1 and is_missing:
-                    found.add("lost-write", example)
+                    anomalies.add("lost-write", example)
                 if sent.outcome == FAIL and where:
-                    found.add("phantom-write", f"{example}, refused, at {where}")
+                    anomalies.add("phantom-write", f"{example}, refused, at {where}")
                 if sent.is_idempotent and len(where) > 1:
-                    found.add("duplicate", f"{example}, at {where}")
+                    anomalies.add("duplicate", f"{example}, at {where}")
                 if sent.outcome == OK and sent.is_idempotent and where:
                     before = last.get(sent.producer)
                     if before is not None and before[0] > where[0]:
-                        found.add("reordering", f"{example} stands before {before[1]!r}")
+                        anomalies.add("reordering", f"{example} stands before {before[1]!r}")
                     last[sent.producer] = where[0], sent.value
             for value, offsets in places.items():
                 if value not in sent_values or sent_values[value].tp != tp:
-                    found.add("foreign-write", f"{tp} on broker {broker}: {value!r} at {offsets}")
+                    anomalies.add(
+                        "foreign-write", f"{tp} on broker {broker}: {value!r} at {offsets}"
+                    )
 
 
 def _claims(history: History) -> Iterator[tuple[TopicPartition, int, bytes, str]]:
     """Yield each observation of a value at an offset, with a description of the observer."""
     for sent in history.sends:
-        is_told = sent.outcome == OK and sent.offset >= 0 and sent.acks == -1
-        if is_told and not sent.is_tombstone:
+        has_offset = sent.outcome == OK and sent.offset >= 0 and sent.acks == -1
+        if has_offset and not sent.is_tombstone:
             yield sent.tp, sent.offset, sent.value, f"acknowledged to {sent.producer}"
     for polled in history.polls:
         for offset, value in polled.records:

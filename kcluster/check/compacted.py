@@ -51,13 +51,13 @@ class CompactedTruth:
         require(batch.base_offset <= start, rule, name, lambda: f"{where} has a hole at {start}")
         if self.batches.get(batch.base_offset) == batch:
             return
-        found = {record.offset: record for record in batch.records}
+        records = {record.offset: record for record in batch.records}
         for offset in range(start, batch.last_offset + 1):
             committed = self.records.get(offset)
             if committed is None:
                 # This offset was committed before the checks began.
                 continue
-            epoch, record = self.epochs[offset], found.get(offset)
+            epoch, record = self.epochs[offset], records.get(offset)
             if epoch != batch.leader_epoch:
                 raise InvariantViolated(
                     rule, name, f"{where}: {offset} is of epoch {batch.leader_epoch}, not {epoch}"
@@ -89,13 +89,16 @@ class CompactedTruth:
         for key, offset in self.last.items():
             if offset < start:
                 continue
-            committed, found = self.records[offset], latest.get(key)
+            committed, stored = self.records[offset], latest.get(key)
             if committed.is_tombstone:
-                is_gone = found is None or found == committed
+                is_gone = stored is None or stored == committed
                 require(
-                    is_gone or not is_strict, "INV-3", name, f"{where}: {key!r} is back: {found}"
+                    is_gone or not is_strict, "INV-3", name, f"{where}: {key!r} is back: {stored}"
                 )
             else:
                 require(
-                    found == committed, "INV-3", name, f"{where}: {found}, committed is {committed}"
+                    stored == committed,
+                    "INV-3",
+                    name,
+                    f"{where}: {stored}, committed is {committed}",
                 )

@@ -119,11 +119,11 @@ class GroupHistory:
         self.reads.setdefault(place, []).append(Read(who, offset, asked, self.moment()))
 
     def give(self, place: GroupPartition, offset: int) -> None:
-        given = self.given.setdefault(place, {})
-        if offset in given:
+        delivered = self.given.setdefault(place, {})
+        if offset in delivered:
             self.repeated += 1
         else:
-            given[offset] = self.moment()
+            delivered[offset] = self.moment()
 
     def last_known(self, place: GroupPartition) -> int:
         """The offset of the newest commit that was acknowledged or returned by OffsetFetch.
@@ -153,7 +153,7 @@ def find(
     yield from ownership.find(history.ownership)
     for place, reads in sorted(history.reads.items()):
         commits = history.commits.get(place, [])
-        for read in sorted(reads, key=lambda each: each.responded):
+        for read in sorted(reads, key=lambda read: read.responded):
             if not _may_be_told(read, commits):
                 yield "lost-commit", f"{place[0]} {place[1]}: {read} after {_newest(read, commits)}"
             _learn(read, commits)
@@ -181,7 +181,7 @@ def _stale(place: GroupPartition, commits: Sequence[Committed]) -> Iterator[tupl
         key=lambda commit: commit.acknowledged or 0,
     )
     at = 0
-    for commit in sorted(acknowledged, key=lambda each: each.asked):
+    for commit in sorted(acknowledged, key=lambda commit: commit.asked):
         while at < len(acknowledged) and (acknowledged[at].acknowledged or 0) < commit.asked:
             if newest is None or acknowledged[at].generation > newest.generation:
                 newest = acknowledged[at]
@@ -247,7 +247,7 @@ def _skipped(
     at = 0
     latest, latest_offset = 0, NEVER
     """The record below the commit that a member received last, and when."""
-    for commit in sorted(commits, key=lambda each: each.offset):
+    for commit in sorted(commits, key=lambda commit: commit.offset):
         while at < len(offsets) and offsets[at] < commit.offset:
             moment = given.get(offsets[at], 1 << 62)
             if moment > latest:

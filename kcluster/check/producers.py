@@ -62,17 +62,17 @@ def _marker_committed(
 def producers_of(batches: Iterable[BatchHeader]) -> dict[int, ProducerSeen]:
     """Return the state of each producer, by id, that follows from `batches`, which are in log
     order."""
-    found: dict[int, ProducerSeen] = {}
+    producers: dict[int, ProducerSeen] = {}
     for batch in batches:
         if batch.producer_id < 0:
             continue
-        epoch, offsets = found.get(batch.producer_id, (-1, ()))
+        epoch, offsets = producers.get(batch.producer_id, (-1, ()))
         if epoch != batch.producer_epoch:
             offsets = ()
         if not batch.is_control:
             offsets = (*offsets, batch.last_offset)[-BATCHES_KNOWN:]
-        found[batch.producer_id] = ProducerSeen(batch.producer_epoch, offsets)
-    return found
+        producers[batch.producer_id] = ProducerSeen(batch.producer_epoch, offsets)
+    return producers
 
 
 def log_opened(now: ReplicaSeen) -> None:

@@ -91,8 +91,8 @@ class Deliveries:
         """The last lock of each record, by leader epoch and offset."""
 
     def _held(self, session: Session, offsets: range) -> list[Lock]:
-        found = (locks.get(offset) for locks in self._locks.values() for offset in offsets)
-        return [lock for lock in found if lock is not None and lock.session is session]
+        candidates = (locks.get(offset) for locks in self._locks.values() for offset in offsets)
+        return [lock for lock in candidates if lock is not None and lock.session is session]
 
     def acknowledging(self, session: Session, offsets: range, kind: int) -> None:
         """Record that a member sends an acknowledgement for `offsets`."""
@@ -115,7 +115,7 @@ class Deliveries:
         if kind in (AcknowledgeType.ACCEPT, AcknowledgeType.REJECT):
             self.state.finished(offsets, asked)
         elif kind == AcknowledgeType.RENEW:
-            earliest_ms, latest_ms = (each + self.state.terms.lock_ms for each in times_ms)
+            earliest_ms, latest_ms = (time_ms + self.state.terms.lock_ms for time_ms in times_ms)
             for lock in self._held(session, offsets):
                 lock.latest_ms = latest_ms + TIMER_MS
                 if lock.earliest_ms:
@@ -133,7 +133,7 @@ class Deliveries:
         if state.decided < asked:
             # Otherwise the leader may have had the state from before or after the change.
             [life] = lives
-            newest = max((each for each, at in life.epochs.items() if at < asked), default=epoch)
+            newest = max((known for known, at in life.epochs.items() if at < asked), default=epoch)
             state.require(epoch >= newest, "SHR-7", f"epoch {epoch} delivers after {newest}")
             life.epochs.setdefault(epoch, moment)
             for offset, count in counts.items():

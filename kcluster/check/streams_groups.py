@@ -141,8 +141,12 @@ class StreamsGroupTruth:
         """Check a response to StreamsGroupDescribe: the group, or GROUP_ID_NOT_FOUND. `first` is
         the index in `states` of the one that was the newest when the request was sent."""
         state = GroupState(group.group_epoch, group.assignment_epoch, {})
-        for each in group.members:
-            roles = Roles.of(each.assignment), Roles.of(each.target_assignment)
-            state.members[each.member_id] = MemberState(each.process_id, each.member_epoch, *roles)
-        shown = None if group.error_code else state
-        self.require(shown in self.states[first:], "STR-3", shown, "in place of", self.states[-1])
+        for member in group.members:
+            roles = Roles.of(member.assignment), Roles.of(member.target_assignment)
+            state.members[member.member_id] = MemberState(
+                member.process_id, member.member_epoch, *roles
+            )
+        reported = None if group.error_code else state
+        self.require(
+            reported in self.states[first:], "STR-3", reported, "in place of", self.states[-1]
+        )

@@ -63,8 +63,10 @@ class LogTransactions:
     def left(self, start: int) -> dict[int, int]:
         """Return {producer id: first offset} of the open transactions that have records from offset
         `start` on. Of other transactions, a log that begins there need not know anything."""
-        found = {id: [at for at in offsets if at >= start] for id, offsets in self._offsets.items()}
-        return {id: offsets[0] for id, offsets in found.items() if offsets}
+        remaining = {
+            id: [at for at in offsets if at >= start] for id, offsets in self._offsets.items()
+        }
+        return {id: offsets[0] for id, offsets in remaining.items() if offsets}
 
     def commit(self, batch: BatchSeen, where: str) -> list[int]:
         """Add a transactional batch. Returns the offsets of the records that a marker commits."""
@@ -135,7 +137,7 @@ class Aborted:
     def __init__(self, aborted: Iterable[tuple[int, int]], log_start_offset: int = 0) -> None:
         """`aborted` is the response's list: (producer id, first offset) of each transaction."""
         self.log_start_offset = log_start_offset
-        self._waiting = sorted(aborted, key=lambda each: each[1])
+        self._waiting = sorted(aborted, key=lambda entry: entry[1])
         self._producers: set[int] = set()
 
     def hides(self, batch: BatchSeen | BatchHeader, marker: Marker | None) -> bool:
@@ -155,7 +157,7 @@ def aborted_of(response: PartitionData) -> Aborted:
     consumer reads uncommitted records too."""
     aborted = response.aborted_transactions or ()
     return Aborted(
-        ((each.producer_id, each.first_offset) for each in aborted), response.log_start_offset
+        ((entry.producer_id, entry.first_offset) for entry in aborted), response.log_start_offset
     )
 
 

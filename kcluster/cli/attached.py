@@ -132,14 +132,14 @@ def _run(line: bytes) -> int:
 
 @contextmanager
 def _redirected(descriptor: int, file: IO[bytes]) -> Iterator[None]:
-    kept = os.dup(descriptor)
+    original = os.dup(descriptor)
     os.dup2(file.fileno(), descriptor)
     try:
         yield
     finally:
         sys.stderr.flush()
-        os.dup2(kept, descriptor)
-        os.close(kept)
+        os.dup2(original, descriptor)
+        os.close(original)
 
 
 def _text(file: IO[bytes]) -> str:

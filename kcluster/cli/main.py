@@ -172,14 +172,14 @@ def _refused(problem: Any, arguments: list[str], root: Any) -> UsageError:
     if message.startswith("No such command") or (option and is_root and arguments[1:]):
         return suggest.unknown_command(arguments)
     if option:
-        found = suggest.unknown_option(option, arguments, context)
-        if found is not None:
-            return found
+        error = suggest.unknown_option(option, arguments, context)
+        if error is not None:
+            return error
         message = f"No such option: {option}"  # without Click's guesses, which may delete data
     elif message.startswith("Got unexpected extra argument"):
-        found = suggest.extra_argument(arguments)
-        if found is not None:
-            return found
+        error = suggest.extra_argument(arguments)
+        if error is not None:
+            return error
     path = context.command_path if context is not None else "kcluster"
     return UsageError(message, _usage(context), f"{path} --help")
 

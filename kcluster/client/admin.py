@@ -68,7 +68,7 @@ class Admin(AdminMethods):
 
     def ids(self) -> list[int]:
         """The ids of the brokers that are running."""
-        return [each.id for each in self.cluster().brokers]
+        return [broker.id for broker in self.cluster().brokers]
 
 
 class _ReadOnlyAdmin(Admin):

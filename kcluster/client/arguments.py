@@ -91,7 +91,7 @@ def _setting(value: Any) -> str:
 
 
 def _partition(value: Any) -> TopicPartition:
-    if isinstance(value, tuple) and [type(each) for each in value] == [str, int]:
+    if isinstance(value, tuple) and [type(part) for part in value] == [str, int]:
         return TopicPartition(*value)
     raise _WrongType
 
@@ -144,12 +144,12 @@ def _pair(items: list[_Kind], value: Any) -> tuple[Any, ...]:
     """Convert a tuple, such as a header, with one converter for each position."""
     if not isinstance(value, tuple | list) or len(value) != len(items):
         raise _WrongType
-    return tuple([item.take(each) for item, each in zip(items, value, strict=True)])
+    return tuple([item.take(part) for item, part in zip(items, value, strict=True)])
 
 
 def _table(key: _Kind, item: _Kind, value: Any) -> dict[Any, Any]:
     pairs = _instance(Mapping, value).items()
-    return {key.take(name): item.take(each) for name, each in pairs}
+    return {key.take(name): item.take(entry) for name, entry in pairs}
 
 
 def _several(item: _Kind, kept: tuple[type, ...], value: Any) -> Any:
@@ -168,7 +168,7 @@ def _several(item: _Kind, kept: tuple[type, ...], value: Any) -> Any:
             return [item.convert(value)]  # a partition, written as a tuple
         except _WrongType:
             pass
-    return [item.take(each) for each in value]
+    return [item.take(entry) for entry in value]
 
 
 def _headers(item: _Kind, value: Any) -> Any:
@@ -179,7 +179,7 @@ def _headers(item: _Kind, value: Any) -> Any:
 def _lists(item: _Kind, value: Any) -> list[Any]:
     """Convert a list of lists. A flat list is refused, because it could mean one list or
     several."""
-    return [item.take(_instance(Iterable, each)) for each in _instance(Iterable, value)]
+    return [item.take(_instance(Iterable, inner)) for inner in _instance(Iterable, value)]
 
 
 def _struct(struct: type, fields: Arguments, value: Any) -> Any:
@@ -197,16 +197,16 @@ def _kind_of(hint: Any) -> _Kind:
         return _Kind(hint.__name__, partial(_struct, hint, fields))
     if origin in (Union, types.UnionType):
         # For `bytes | str`, leave out `str`: `_to_bytes` encodes strings.
-        kinds = [_kind_of(each) for each in args if each is not str or bytes not in args]
+        kinds = [_kind_of(arg) for arg in args if arg is not str or bytes not in args]
         plain = frozenset[type]().union(*(kind.plain for kind in kinds))
         # Lists and dicts come last, or "or None" would seem to be about their items.
         *others, last = sorted((kind.words for kind in kinds), key=lambda words: " of " in words)
         return _Kind(f"{', '.join(others)} or {last}", partial(_either, kinds), plain)
     if origin is tuple:
-        items = [_kind_of(each) for each in args]
+        items = [_kind_of(arg) for arg in args]
         return _Kind(f"a pair ({', '.join(item.words for item in items)})", partial(_pair, items))
     if origin is collections.abc.Mapping:
-        key, value = [_kind_of(each) for each in args]
+        key, value = [_kind_of(arg) for arg in args]
         if args[1] is str:
             value = value._replace(convert=_setting)
         return _Kind(f"a dict of {key.words} to {value.words}", partial(_table, key, value))
@@ -255,12 +255,12 @@ class Arguments:
                 f"{self.name} takes {count} arguments by position, not {len(args)}:"
                 f" {', '.join(self._positional)}"
             )
-        taken = tuple(map(self._take, self._positional, args))
+        converted = tuple(map(self._take, self._positional, args))
         if len(args) > count:
             # The only value may be a list of them.
             rest = args[count:]
-            taken += tuple(self._take(self._rest, rest[0] if len(rest) == 1 else rest))
-        return taken, {name: self._take(name, value) for name, value in given.items()}
+            converted += tuple(self._take(self._rest, rest[0] if len(rest) == 1 else rest))
+        return converted, {name: self._take(name, value) for name, value in given.items()}
 
     def _take(self, name: str, value: Any) -> Any:
         """Convert the value of the parameter `name`. Raises ArgumentError."""
@@ -274,10 +274,10 @@ class Arguments:
         try:
             return kind.convert(value)
         except _WrongType:
-            shown = repr(value)
-            shown = shown if len(shown) <= 60 else f"{shown[:57]}..."
+            text = repr(value)
+            text = text if len(text) <= 60 else f"{text[:57]}..."
             raise ArgumentError(
-                f"{self.name}: {name} must be {kind.words}, not {type(value).__name__} {shown}"
+                f"{self.name}: {name} must be {kind.words}, not {type(value).__name__} {text}"
             ) from None
 
     def _read(self) -> None:

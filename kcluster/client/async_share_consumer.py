@@ -35,10 +35,10 @@ class AsyncShareConsumer(AsyncShareConsumerMethods):
     async def __aiter__(self) -> AsyncIterator[AcquiredRecord]:
         """Yields records, and never ends. See `ShareConsumer.__iter__`."""
         while True:
-            taken = await self._run(self._poll(Timeout(None), 1, for_loop=True))
-            while taken:
-                yield taken[0]
-                taken = self._next_in_loop()
+            records = await self._run(self._poll(Timeout(None), 1, for_loop=True))
+            while records:
+                yield records[0]
+                records = self._next_in_loop()
 
     async def close(self) -> None:
         """Send the last acknowledgements, release all other records, and leave the group."""

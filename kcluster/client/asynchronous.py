@@ -183,4 +183,4 @@ class AsyncAdmin(AsyncAdminMethods):
 
     async def ids(self) -> list[int]:
         """The ids of the brokers that are running."""
-        return [each.id for each in (await self.cluster()).brokers]
+        return [broker.id for broker in (await self.cluster()).brokers]

@@ -346,11 +346,11 @@ class ConsumerCalls(Runner):
             yield 0 if reader.has_records else deadline.wait_ms()
             yield CALLBACKS
         while True:
-            taken = group.take(limit) if group is not None else reader.take(limit)
-            if taken:
+            records = group.take(limit) if group is not None else reader.take(limit)
+            if records:
                 now_s = clock.monotonic()
                 self._taken_s = (self._taken_s or (now_s,))[0], now_s
-                return taken
+                return records
             if (problem := core.problem) is not None:
                 raise problem
             if deadline.is_over or (stops_at_end and self.is_at_end):
@@ -481,7 +481,7 @@ class ConsumerCalls(Runner):
 
     def _waiting_topics(self) -> Waiting[list[str]]:
         """The names of all topics of the cluster, including internal ones."""
-        return [each.name for each in (yield from self._ask(operations.topics(internal=True)))]
+        return [topic.name for topic in (yield from self._ask(operations.topics(internal=True)))]
 
     def _waiting_offsets_for_time(
         self, timestamp_ms: int, partitions: Iterable[TopicPartition] | None = None
@@ -509,8 +509,8 @@ class ConsumerCalls(Runner):
     ) -> Waiting[dict[TopicPartition, int]]:
         wanted = self.assignment if partitions is None else list(partitions)
         isolation_level = self._core.reader.settings.isolation_level
-        found = yield from self._ask(operations.offsets(wanted, at, isolation_level))
-        return {tp: each.offset for tp, each in found.items()}
+        offsets = yield from self._ask(operations.offsets(wanted, at, isolation_level))
+        return {tp: result.offset for tp, result in offsets.items()}
 
     def _waiting_leave(self) -> Waiting[None]:
         """Commit the offsets of processed records and leave the group.

@@ -79,7 +79,7 @@ class ConsumerSession:
 
     def next_deadline(self) -> int | None:
         deadlines = [(self.group or self.reader).next_deadline(), self.admin.next_deadline()]
-        return min((each for each in deadlines if each is not None), default=None)
+        return min((at for at in deadlines if at is not None), default=None)
 
     @property
     def problem(self) -> ApiError | None:

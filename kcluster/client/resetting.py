@@ -37,15 +37,15 @@ def new_offsets(
     `to` is a position, or by how many records to move the committed offsets forward. Partitions
     that do not exist any more are left out, and in the second case also those without a committed
     offset."""
-    led = admin.led(partitions)
+    existing = admin.led(partitions)
     starts, ends = (
-        offsets_at(admin, led, From(Place.START)),
-        offsets_at(admin, led, From(Place.END)),
+        offsets_at(admin, existing, From(Place.START)),
+        offsets_at(admin, existing, From(Place.END)),
     )
     if isinstance(to, int):
-        targets = {tp: at + to for tp in led if (at := committed.get(tp)) is not None}
+        targets = {tp: at + to for tp in existing if (at := committed.get(tp)) is not None}
     elif to.place is Place.END:
         targets = ends
     else:
-        targets = offsets_at(admin, led, to)
+        targets = offsets_at(admin, existing, to)
     return {tp: max(starts[tp], min(at, ends[tp])) for tp, at in targets.items()}

@@ -147,8 +147,8 @@ class ShareCalls(Runner):
         try:
             # `public` would take longer than the acknowledgement.
             if not isinstance(record, AcquiredRecord):
-                name, given = kind.name.lower(), type(record).__name__
-                raise ArgumentError(f"{name}: record must be a record of `poll`, not {given}")
+                name, actual = kind.name.lower(), type(record).__name__
+                raise ArgumentError(f"{name}: record must be a record of `poll`, not {actual}")
             with self._lock:
                 core = self._usable()
                 had_unsent = core.has_unsent
@@ -223,13 +223,13 @@ class ShareCalls(Runner):
             if core.problem is not None:
                 raise core.problem
             if is_over := deadline.is_over:
-                taken = core.take(self._now_ms(), limit)  # Nobody would wait for another fetch.
+                records = core.take(self._now_ms(), limit)  # Nobody would wait for another fetch.
             else:
-                taken = core.poll(self._now_ms(), limit, wants_more=for_loop)
-            if taken or is_over:
-                self._is_in_loop = for_loop and bool(taken)
+                records = core.poll(self._now_ms(), limit, wants_more=for_loop)
+            if records or is_over:
+                self._is_in_loop = for_loop and bool(records)
                 self._send_soon()
-                return taken
+                return records
             yield min(deadline.wait_ms(), STEP_MS_MAX)
 
     @shielded
@@ -240,15 +240,15 @@ class ShareCalls(Runner):
                 core = self._usable()
                 had_unsent, self._is_in_loop = core.has_unsent, False
                 self._finish_last()
-                taken = core.take(self._now_ms(), 1)
-                self._is_in_loop = bool(taken)
-                if taken and not had_unsent:
+                records = core.take(self._now_ms(), 1)
+                self._is_in_loop = bool(records)
+                if records and not had_unsent:
                     self._send_soon()
         except BaseException:
             if HELD:
                 leave_shield(None)
             raise
-        return leave_shield(taken, self._give_back_poll) if HELD else taken
+        return leave_shield(records, self._give_back_poll) if HELD else records
 
     def _waiting_commit(
         self, timeout_s: float = COMMIT_S

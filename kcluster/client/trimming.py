@@ -31,7 +31,7 @@ def offsets_at(
     ApiError when a leader does not respond."""
 
     def look_up(at: int) -> dict[TopicPartition, int]:
-        return {tp: each.offset for tp, each in admin.offsets(partitions, at).items()}
+        return {tp: result.offset for tp, result in admin.offsets(partitions, at).items()}
 
     match position.place:
         case Place.OFFSET:
@@ -55,8 +55,8 @@ def trim(
     or an error that says why it was not trimmed."""
     results = admin.do(delete_records(before, timeout_ms), timeout_ms + RESPONSE_MS)
     return {
-        tp: ApiError(each.code, REASONS.get(each.code))
-        if isinstance(each, ApiError)
-        else each.offset
-        for tp, each in results.items()
+        tp: ApiError(result.code, REASONS.get(result.code))
+        if isinstance(result, ApiError)
+        else result.offset
+        for tp, result in results.items()
     }

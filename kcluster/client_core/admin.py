@@ -168,7 +168,9 @@ class AdminCore:
             running, result, error = self._ready.popleft()
             if not running.is_done:
                 self._advance(running, result, now_ms, error)
-        for running in [each for each in self._deadlines if (each.deadline_ms or 0) <= now_ms]:
+        for running in [
+            pending for pending in self._deadlines if (pending.deadline_ms or 0) <= now_ms
+        ]:
             why = self.exchange.why_unreachable()
             message = f"no broker responded in time{': ' if why else ''}{why}"
             self._throw(running, ApiError(ErrorCode.REQUEST_TIMED_OUT, message))
@@ -176,8 +178,11 @@ class AdminCore:
     def next_deadline(self) -> int | None:
         if self._ready:
             return 0
-        deadlines = [self.exchange.next_deadline(), *(each.deadline_ms for each in self._deadlines)]
-        return min((each for each in deadlines if each is not None), default=None)
+        deadlines = [
+            self.exchange.next_deadline(),
+            *(running.deadline_ms for running in self._deadlines),
+        ]
+        return min((at for at in deadlines if at is not None), default=None)
 
     # --- steps
 

@@ -112,9 +112,9 @@ class AssignedPartition:
             case Place.LAST:
                 self.position = max(first, end - self.start.value)
             case Place.TIME:
-                found = self.lookup.get(self.start.value)
-                if found is not None:
-                    self.position = found if found >= 0 else end
+                offset = self.lookup.get(self.start.value)
+                if offset is not None:
+                    self.position = offset if offset >= 0 else end
             case Place.NEAREST:
                 self.position = max(first, min(self.start.value, end))
                 if self.position <= self.start.value:

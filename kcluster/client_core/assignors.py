@@ -113,7 +113,7 @@ def _balanced(
 ) -> dict[str, set[TopicPartition]]:
     """Assign every partition, first to its owner. Then move partitions from the members with the
     most to those with the fewest that subscribe to the topic, while that makes them more even."""
-    readers = {topic: frozenset(each) for topic, each in _readers(members).items()}
+    readers = {topic: frozenset(ids) for topic, ids in _readers(members).items()}
     placed: dict[str, set[TopicPartition]] = {member: set() for member in sorted(members)}
     unowned = []
     for topic, subscribers in readers.items():

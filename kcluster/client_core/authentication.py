@@ -84,7 +84,7 @@ class SaslExchange:
         RemoteProtocolError."""
         if self._request is ApiVersionsRequest:
             versions = _read(ApiVersionsResponse, frame, 0)
-            served = {each.api_key: each.max_version for each in versions.api_keys}
+            served = {api.api_key: api.max_version for api in versions.api_keys}
             if SaslAuthenticateRequest.KEY not in served:
                 raise Refused(NO_SASL)
             self._version = min(served[SaslAuthenticateRequest.KEY], AUTHENTICATE_VERSION)
@@ -121,8 +121,8 @@ class SaslExchange:
 def choose(offered: list[str], *, is_encrypted: bool) -> str:
     """Choose one of the offered SASL mechanisms for a user with a password, or return "" if none
     fits. PLAIN sends the password itself, so it is only chosen when the connection is encrypted."""
-    wanted = [each for each in WITH_PASSWORD if each != PLAIN or is_encrypted]
-    return next((each for each in wanted if each in offered), "")
+    wanted = [name for name in WITH_PASSWORD if name != PLAIN or is_encrypted]
+    return next((name for name in wanted if name in offered), "")
 
 
 def _read(response: type[M], frame: bytes | memoryview, version: int) -> M:

@@ -85,7 +85,7 @@ def fetch(
     results: dict[TopicPartition, Fetched] = {}
     for positions, response in zip(requests.values(), responses, strict=True):
         results |= _results(positions, response)
-    return [results[each.position.tp] for each in wanted]
+    return [results[item.position.tp] for item in wanted]
 
 
 def _version(positions: list[FetchPosition]) -> int:

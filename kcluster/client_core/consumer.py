@@ -213,9 +213,9 @@ class ConsumerCore:
         """Put back the last records of the last `take`, except in partitions that were removed or
         moved since. Return the new next offset of each partition with such records."""
         records: dict[TopicPartition, list[Record]] = {}
-        for each in taken:
-            if each.tp in self.buffer.last_taken:
-                records.setdefault(each.tp, []).append(each.record)
+        for consumed in taken:
+            if consumed.tp in self.buffer.last_taken:
+                records.setdefault(consumed.tp, []).append(consumed.record)
         for tp, of_partition in records.items():
             self.buffer.give_back(self._partitions[tp], of_partition)
         return {tp: of_partition[0].offset for tp, of_partition in records.items()}
@@ -241,14 +241,14 @@ class ConsumerCore:
 
     def progress(self) -> dict[TopicPartition, Progress]:
         """Return how far `take` has read in each partition in which reading has begun."""
-        found = {}
+        by_partition = {}
         for tp, offset in self.next_offsets().items():
             state = self._partitions[tp]
             if state.begin_offset >= 0:
                 # After OFFSET_OUT_OF_RANGE, `start` has the position until the next one is known.
                 at = offset if offset >= 0 else state.start.value
-                found[tp] = Progress(state.begin_offset, at, max(at, state.end_offset))
-        return found
+                by_partition[tp] = Progress(state.begin_offset, at, max(at, state.end_offset))
+        return by_partition
 
     def positions(self) -> dict[TopicPartition, int]:
         """The next offset to *fetch* of each partition; -1 while it is not known."""
@@ -268,7 +268,7 @@ class ConsumerCore:
 
     def next_deadline(self) -> int | None:
         deadlines = (self._pump_at_ms, self.exchange.next_deadline())
-        return min((each for each in deadlines if each is not None), default=None)
+        return min((at for at in deadlines if at is not None), default=None)
 
     def tick(self, now_ms: int) -> None:
         self.exchange.tick(now_ms)

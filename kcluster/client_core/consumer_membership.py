@@ -198,11 +198,11 @@ class ConsumerMembership(Member):
         """Return the assigned partitions of topics whose name is known, and whether these are
         all."""
         by_id = {view.topic_id: name for name, view in self.exchange.topics.items()}
-        found: set[TopicPartition] = set()
+        partitions: set[TopicPartition] = set()
         for topic in assignment.topic_partitions:
             if (name := by_id.get(topic.topic_id)) is not None:
-                found.update(TopicPartition(name, index) for index in topic.partitions)
-        return found, all(topic.topic_id in by_id for topic in assignment.topic_partitions)
+                partitions.update(TopicPartition(name, index) for index in topic.partitions)
+        return partitions, all(topic.topic_id in by_id for topic in assignment.topic_partitions)
 
     def _left(self, now_ms: int) -> None:
         self._end_membership(State.OUT, now_ms)

@@ -141,7 +141,7 @@ def by_coordinator(kind: Kind, keys: Sequence[str]) -> Operation[dict[int, list[
 
     Keys without a coordinator are left out. All are, if the broker cannot look up several keys with
     one request (KIP-699)."""
-    found: dict[int, list[str]] = {}
+    by_broker: dict[int, list[str]] = {}
     for broker, some in in_parts({ANY: keys}):
         request = fc.FindCoordinatorRequest(
             key=some[0], key_type=kind.key_type, coordinator_keys=some
@@ -149,10 +149,10 @@ def by_coordinator(kind: Kind, keys: Sequence[str]) -> Operation[dict[int, list[
         response = yield from if_supported(answered(broker, request, FIND_COORDINATOR_VERSION))
         if response is None:
             break
-        for each in response.coordinators:
-            if not each.error_code:
-                found.setdefault(each.node_id, []).append(each.key)
-    return found
+        for result in response.coordinators:
+            if not result.error_code:
+                by_broker.setdefault(result.node_id, []).append(result.key)
+    return by_broker
 
 
 # --- all coordinators ---------------------------------------------------------------------
@@ -180,8 +180,8 @@ def at_all_coordinators(kind: Kind, request: Message) -> Operation[list[tuple[in
                 responses = yield [
                     Ask(broker, request, timeout_ms=timeout_ms) for broker in brokers
                 ]
-                codes = [code if each is None else each.error_code for each in responses]
-                refused = next((each for each in codes if each in NOT_YET), None)
+                codes = [code if reply is None else reply.error_code for reply in responses]
+                refused = next((error for error in codes if error in NOT_YET), None)
                 if refused is None and (yield from _coordinators(kind)) == (before, brokers):
                     break
                 code = refused or code
@@ -200,7 +200,7 @@ def _coordinators(kind: Kind) -> Operation[tuple[Leaders, list[int]]]:
     hide it by saying that it does not exist."""
     response = yield from described([kind.topic])
     leaders = _leaders(kind, response)
-    ids = {leader for leader, _ in leaders.values()} or {each.node_id for each in response.brokers}
+    ids = {leader for leader, _ in leaders.values()} or {node.node_id for node in response.brokers}
     return leaders, sorted(ids)
 
 

@@ -138,7 +138,7 @@ class Explanation:
 
             def on_response(response: DescribeConfigsResponse | None, now_ms: int) -> None:
                 configs = [] if response is None else response.results[0].configs
-                values = [each.value for each in configs if each.name == MIN_ISR]
+                values = [config.value for config in configs if config.name == MIN_ISR]
                 self._min_isr[topic] = int(values[0]) if values and values[0] else 0
 
             resource = DescribeConfigsResource(

@@ -93,7 +93,9 @@ class FetchBuffer:
         """Drop the records of a partition, and set its position back to the first of them."""
         if state.batches:
             state.go_back(state.batches[0].next_offset)
-            self.size_bytes -= sum(one.encoded_bytes + one.decoded_bytes for one in state.batches)
+            self.size_bytes -= sum(
+                batch.encoded_bytes + batch.decoded_bytes for batch in state.batches
+            )
             state.batches.clear()
             state.buffered = 0
             self.update(state)

@@ -105,7 +105,9 @@ def batches_in(data: PartitionData) -> tuple[list[Batch], ErrorCode]:
     producer are aborted from there up to its next marker (Kafka's CompletedFetch.java)."""
     records = memoryview(data.records or b"")
     listed = data.aborted_transactions or ()
-    later = sorted(((each.first_offset, each.producer_id) for each in listed), reverse=True)
+    later = sorted(
+        ((aborted.first_offset, aborted.producer_id) for aborted in listed), reverse=True
+    )
     aborting: set[int] = set()
     complete, code, end = [], ErrorCode.NONE, 0
     try:

@@ -294,7 +294,7 @@ class GroupConsumerCore:
             deadlines.append(commit_ms)
         elif commit_ms is not None and self._may_commit():
             deadlines.append(max(commit_ms, self._commit_at_ms))
-        return min((each for each in deadlines if each is not None), default=None)
+        return min((at for at in deadlines if at is not None), default=None)
 
     def tick(self, now_ms: int) -> None:
         self.exchange.tick(now_ms)

@@ -53,7 +53,7 @@ class GroupLeader:
         ]
         self._protocol = response.protocol_name or self._settings.assignor
         self._skips_assignment = response.skip_assignment
-        self._topics = {topic for _, each in self._members for topic in each.topics}
+        self._topics = {topic for _, subscription in self._members for topic in subscription.topics}
         for topic in sorted(self._topics):
             self._exchange.follow(topic, now_ms)
         self._described_before = self._exchange.descriptions

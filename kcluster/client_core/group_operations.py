@@ -88,8 +88,8 @@ def groups() -> Operation[list[r.GroupListing]]:
     Raises ApiError when the list would be incomplete, because some groups have no coordinator or a
     broker does not respond until the operation times out."""
     responses = yield from at_all_coordinators(GROUPS, ls.ListGroupsRequest())
-    found = {each.group: each for id, response in responses for each in listings(id, response)}
-    return sorted(found.values(), key=lambda each: each.group)
+    by_name = {group.group: group for id, response in responses for group in listings(id, response)}
+    return sorted(by_name.values(), key=lambda group: group.group)
 
 
 def describe_group(group: str) -> Operation[r.Group]:
@@ -99,9 +99,9 @@ def describe_group(group: str) -> Operation[r.Group]:
         listed, broker = yield from _listing(group, [])
         if listed is None:
             return r.Group(group, DEAD, "", "", broker, [])
-        found = yield from _described(listed)
-        if found is not None:
-            return found
+        described = yield from _described(listed)
+        if described is not None:
+            return described
         yield _wait_for(group)
 
 
@@ -110,10 +110,12 @@ def _listing(group: str, types: list[str]) -> Operation[tuple[r.GroupListing | N
     broker leave out groups of other types."""
     request = ls.ListGroupsRequest(types_filter=types)
     response, broker = yield from at_coordinator(
-        GROUPS, group, request, lambda each: each.error_code, is_read_only=True
+        GROUPS, group, request, lambda reply: reply.error_code, is_read_only=True
     )
     refuse(response.error_code)
-    return next((each for each in listings(broker, response) if each.group == group), None), broker
+    return next(
+        (entry for entry in listings(broker, response) if entry.group == group), None
+    ), broker
 
 
 def _is_share_group(group: str) -> Operation[bool]:
@@ -131,19 +133,19 @@ def describe_groups(
     and the start and end of the logs."""
     wanted = None if names is None else list(names)
     while True:
-        listed = {each.group: each for each in (yield from groups())}
+        listed = {entry.group: entry for entry in (yield from groups())}
         chosen = [listed[name] for name in (listed if wanted is None else wanted) if name in listed]
-        described = {each.group: each for each in (yield from describe_listed(chosen))}
-        found: list[r.Group] = []
-        for each in chosen:
+        described = {entry.group: entry for entry in (yield from describe_listed(chosen))}
+        results: list[r.Group] = []
+        for listing in chosen:
             # A request of its own shows why a group was left out.
-            group = described.get(each.group) or (yield from _described(each))
+            group = described.get(listing.group) or (yield from _described(listing))
             if group is None:
-                yield _wait_for(each.group)
+                yield _wait_for(listing.group)
                 break
-            found.append(group)
+            results.append(group)
         else:
-            return (yield from _with_offsets(found, chosen)) if with_offsets else found
+            return (yield from _with_offsets(results, chosen)) if with_offsets else results
 
 
 def _wait_for(group: str) -> Pause:
@@ -174,40 +176,40 @@ def _describe(listed: Iterable[r.GroupListing]) -> Operation[list[Any]]:
     """Send the describe requests for these groups, and return the group entries of the responses
     that arrive."""
     names: dict[tuple[int, str], list[str]] = {}
-    for each in listed:
-        names.setdefault((each.coordinator, each.type), []).append(each.group)
+    for listing in listed:
+        names.setdefault((listing.coordinator, listing.type), []).append(listing.group)
     responses = yield [
         Ask(coordinator, describe_request(type, some), timeout_ms=FIRST_TIMEOUT_MS)
         for (coordinator, type), some in in_parts(names)
     ]
-    return [each for response in responses if response is not None for each in response.groups]
+    return [group for response in responses if response is not None for group in response.groups]
 
 
 def describe_listed(listed: Iterable[r.GroupListing]) -> Operation[list[r.Group]]:
     """Return the states and members of listed groups, with one request for many groups of a
     coordinator and type. Groups that cannot be described, or have moved, changed or gone, are left
     out."""
-    by_name = {each.group: each for each in listed if each.type in KNOWN_TYPES}
+    by_name = {group.group: group for group in listed if group.type in KNOWN_TYPES}
     parts = yield from if_supported(_describe(by_name.values()))
     if parts is None:
         parts = []
         for type in KNOWN_TYPES:
-            of_type = [each for each in by_name.values() if each.type == type]
+            of_type = [group for group in by_name.values() if group.type == type]
             parts += (yield from if_supported(_describe(of_type))) or []
-    found = [
-        as_described(by_name[each.group_id], each)
-        for each in parts
-        if not each.error_code and each.group_state != DEAD
+    described = [
+        as_described(by_name[part.group_id], part)
+        for part in parts
+        if not part.error_code and part.group_state != DEAD
     ]
-    return (yield from _with_topics(found))
+    return (yield from _with_topics(described))
 
 
-def _with_topics(found: list[r.Group]) -> Operation[list[r.Group]]:
-    if not any(group.topology for group in found):
-        return found
+def _with_topics(described: list[r.Group]) -> Operation[list[r.Group]]:
+    if not any(group.topology for group in described):
+        return described
     from kcluster.client_core.streams_groups import with_topics  # noqa: PLC0415 - rare
 
-    return (yield from with_topics(found))
+    return (yield from with_topics(described))
 
 
 def committed_by_listed(
@@ -217,18 +219,18 @@ def committed_by_listed(
     partition are left out (`committed` raises that error), and so are those that
     `fetch_listed_offsets` leaves out."""
     return {
-        name: {tp: each.committed_offset for tp, each in found.items()}
-        for name, found in (yield from fetch_listed(listed)).items()
-        if not any(each.error_code for each in found.values())
+        name: {tp: part.committed_offset for tp, part in parts.items()}
+        for name, parts in (yield from fetch_listed(listed)).items()
+        if not any(part.error_code for part in parts.values())
     }
 
 
 def fetch_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Fetched]]:
     """Fetch the committed offsets of listed groups, by group name. Share groups are left out, and
     so are groups with an error, such as those that have moved since."""
-    names = names_by_coordinator(each for each in listed if each.type != SHARE)
-    found = yield from if_supported(_fetch_together(names))
-    return (yield from _fetch_singly(names)) if found is None else found
+    names = names_by_coordinator(group for group in listed if group.type != SHARE)
+    fetched = yield from if_supported(_fetch_together(names))
+    return (yield from _fetch_singly(names)) if fetched is None else fetched
 
 
 def _fetch_together(names: Mapping[int, list[str]]) -> Operation[dict[str, Fetched]]:
@@ -253,32 +255,32 @@ def _fetch_together(names: Mapping[int, list[str]]) -> Operation[dict[str, Fetch
 
 def _fetch_singly(names: Mapping[int, list[str]]) -> Operation[dict[str, Fetched]]:
     """Send one request for each group, and at most KEYS_PER_REQUEST of them at a time."""
-    found = {}
+    fetched = {}
     for coordinator, some in in_parts(names):
         requests = [fetch_request(name, None, require_stable=False) for name in some]
         responses = yield [
-            Ask(coordinator, each, OFFSET_FETCH_VERSION, LAST_TIMEOUT_MS) for each in requests
+            Ask(coordinator, request, OFFSET_FETCH_VERSION, LAST_TIMEOUT_MS) for request in requests
         ]
         for name, response in zip(some, responses, strict=True):
             if response is not None and not (group := only_group(response)).error_code:
-                found[name] = _partitions(group)
-    return found
+                fetched[name] = _partitions(group)
+    return fetched
 
 
 def _partitions(group: of.OffsetFetchResponse | of.OffsetFetchResponseGroup) -> Fetched:
     """Return the partitions of an OffsetFetch response that have an offset or an error. A partition
     that does not exist is left out."""
     return {
-        tp: each
-        for tp, each in partition_results(group.topics)
-        if (each.error_code or each.committed_offset >= 0)
-        and each.error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        tp: part
+        for tp, part in partition_results(group.topics)
+        if (part.error_code or part.committed_offset >= 0)
+        and part.error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     }
 
 
 def starts_by_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Starts]]:
     """Return the start offsets and the lag of those listed groups that are share groups."""
-    wanted = [each for each in listed if each.type == SHARE]
+    wanted = [group for group in listed if group.type == SHARE]
     if not wanted:
         return {}
     from kcluster.client_core import share_operations  # noqa: PLC0415 - rare
@@ -296,24 +298,24 @@ def committed(
     transactions that commit offsets of the partitions (KIP-447). Raises ApiError when the
     coordinator refuses the group or one of the partitions."""
     wanted = None if partitions is None else list(partitions)
-    code, found = yield from _fetch(group, wanted, require_stable=require_stable)
-    if not found and not require_stable and (yield from _is_share_group(group)):
+    code, parts = yield from _fetch(group, wanted, require_stable=require_stable)
+    if not parts and not require_stable and (yield from _is_share_group(group)):
         from kcluster.client_core.share_operations import known, starts  # noqa: PLC0415 - rare
 
         every = known((yield from starts(group)))
         return every if wanted is None else {tp: every[tp] for tp in wanted if tp in every}
     refuse(code, None, f"group {group}")
-    for tp, each in found.items():
-        refuse(each.error_code, None, f"the offset of group {group} in {tp}")
-    return {tp: each.committed_offset for tp, each in found.items()}
+    for tp, part in parts.items():
+        refuse(part.error_code, None, f"the offset of group {group} in {tp}")
+    return {tp: part.committed_offset for tp, part in parts.items()}
 
 
 def fetch(group: str) -> Operation[Fetched]:
     """Return the committed offsets of a group, with their metadata. Raises ApiError for an error of
     the whole group."""
-    code, found = yield from _fetch(group, None, require_stable=False)
+    code, parts = yield from _fetch(group, None, require_stable=False)
     refuse(code, None, f"group {group}")
-    return found
+    return parts
 
 
 def _fetch(
@@ -321,7 +323,7 @@ def _fetch(
 ) -> Operation[tuple[int, Fetched]]:
     def code_of(response: of.OffsetFetchResponse) -> int:
         part = only_group(response)
-        codes = (each.error_code for each in _partitions(part).values())
+        codes = (entry.error_code for entry in _partitions(part).values())
         return part.error_code or next((code for code in codes if code in NOT_YET), 0)
 
     request = fetch_request(group, partitions, require_stable=require_stable)
@@ -332,18 +334,20 @@ def _fetch(
     return part.error_code, _partitions(part)
 
 
-def _with_offsets(found: list[r.Group], listed: list[r.GroupListing]) -> Operation[list[r.Group]]:
+def _with_offsets(
+    bare_groups: list[r.Group], listed: list[r.GroupListing]
+) -> Operation[list[r.Group]]:
     by_group: dict[str, Mapping[TopicPartition, int | None]] = {}
     by_group |= yield from committed_by_listed(listed)
     shared = yield from starts_by_listed(listed)
-    for group in found:
+    for group in bare_groups:
         name = group.group
         if group.type == SHARE:
             from kcluster.client_core import share_operations  # noqa: PLC0415 - rare
 
             if name not in shared:
                 shared[name] = yield from share_operations.starts(name)
-            by_group[name] = {tp: each.offset for tp, each in shared[name].items()}
+            by_group[name] = {tp: start.offset for tp, start in shared[name].items()}
         elif name not in by_group:
             try:
                 by_group[name] = yield from committed(name)
@@ -352,13 +356,15 @@ def _with_offsets(found: list[r.Group], listed: list[r.GroupListing]) -> Operati
                 if group.are_members_known or error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
                     raise
                 by_group[name] = {}
-    wanted = {tp for each in by_group.values() for tp in each}
-    wanted.update(tp for group in found for each in group.members for tp in each.partitions)
+    wanted = {tp for positions in by_group.values() for tp in positions}
+    wanted.update(
+        tp for group in bare_groups for member in group.members for tp in member.partitions
+    )
     known = yield from led(wanted)
     starts = yield from offsets(known, EARLIEST)
     ends = yield from offsets(known, LATEST)
     described = []
-    for group in found:
+    for group in bare_groups:
         rows = _rows(group, by_group[group.group], starts, ends, shared.get(group.group, {}))
         described.append(msgspec.structs.replace(group, partitions=rows))
     return described
@@ -371,7 +377,7 @@ def _rows(
     ends: Mapping[TopicPartition, r.Offset],
     shared: Starts,
 ) -> list[r.GroupOffset]:
-    owners = {tp: each for each in group.members for tp in each.partitions}
+    owners = {tp: holder for holder in group.members for tp in holder.partitions}
     rows = []
     for tp in sorted(committed.keys() | owners.keys()):
         at, owner = committed.get(tp), owners.get(tp)
@@ -398,7 +404,7 @@ def delete_group(group: str) -> Operation[None]:
     exist."""
     request = dg.DeleteGroupsRequest(groups_names=[group])
     response, _ = yield from at_coordinator(
-        GROUPS, group, request, lambda each: each.results[0].error_code
+        GROUPS, group, request, lambda reply: reply.results[0].error_code
     )
     result = response.results[0]
     refuse(result.error_code, result.error_message, f"group {group}")
@@ -413,12 +419,12 @@ def try_delete_groups(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
         for broker, some in in_parts(coordinators)
     ]
     results = {
-        each.group_id: each
+        result.group_id: result
         for response in responses
         if response is not None
-        for each in response.results
+        for result in response.results
     }
-    codes = {name: each.error_code for name, each in results.items()}
+    codes = {name: result.error_code for name, result in results.items()}
     errors = {}
     for name in names:
         try:
@@ -430,7 +436,7 @@ def try_delete_groups(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
             errors[name] = error
             if error.code in NOT_YET:
                 # The operation has timed out, so it must not send another request.
-                left = [each for each in names[names.index(name) :] if codes.get(each) != 0]
+                left = [other for other in names[names.index(name) :] if codes.get(other) != 0]
                 return errors | dict.fromkeys(left, error)
     return errors
 
@@ -473,7 +479,7 @@ def delete_offsets(group: str, partitions: Iterable[TopicPartition]) -> Operatio
         lambda tp: od.OffsetDeleteRequestPartition(tp.partition),
     )
     request = od.OffsetDeleteRequest(group_id=group, topics=topics)
-    response, _ = yield from at_coordinator(GROUPS, group, request, lambda each: each.error_code)
+    response, _ = yield from at_coordinator(GROUPS, group, request, lambda reply: reply.error_code)
     if response.error_code == ErrorCode.GROUP_ID_NOT_FOUND and (yield from _is_share_group(group)):
         from kcluster.client_core import share_operations  # noqa: PLC0415 - rare
 
@@ -486,4 +492,4 @@ def delete_offsets(group: str, partitions: Iterable[TopicPartition]) -> Operatio
 def _first(response: oc.OffsetCommitResponse) -> int:
     """Return the first error code of an OffsetCommit response. A coordinator that refuses the whole
     request gives every partition the same one."""
-    return next((each.error_code for topic in response.topics for each in topic.partitions), 0)
+    return next((part.error_code for topic in response.topics for part in topic.partitions), 0)

@@ -29,9 +29,9 @@ def listings(broker: int, response: ls.ListGroupsResponse) -> list[r.GroupListin
     """Convert the ListGroups response of this broker to a list of groups."""
     return [
         r.GroupListing(
-            each.group_id, each.group_state, each.protocol_type, each.group_type.lower(), broker
+            group.group_id, group.group_state, group.protocol_type, group.group_type.lower(), broker
         )
-        for each in response.groups
+        for group in response.groups
     ]
 
 
@@ -62,8 +62,8 @@ def as_described(listed: r.GroupListing, group: Any) -> r.Group:
         protocol_type, protocol = STREAMS, group.assignor_name or ""
         topology = streams_groups.topology_of(group)
         members = [
-            streams_groups.member_of(_identity(each, each.instance_id), each, topology)
-            for each in group.members
+            streams_groups.member_of(_identity(member, member.instance_id), member, topology)
+            for member in group.members
         ]
     else:
         protocol_type, protocol = SHARE if type == SHARE else PROTOCOL_TYPE, group.assignor_name
@@ -99,15 +99,15 @@ def _classic_member(member: de.DescribedGroupMember, protocol_type: str) -> r.Gr
 
 
 def _consumer_member(member: cd.Member) -> r.GroupMember:
-    own, target = _partitions(member.assignment), _partitions(member.target_assignment)
+    owned, target = _partitions(member.assignment), _partitions(member.target_assignment)
     identity = _identity(member, member.instance_id)
     protocol = MEMBER_TYPES.get(member.member_type, "")
-    return r.GroupMember(*identity, own, member.member_epoch, target, protocol)
+    return r.GroupMember(*identity, owned, member.member_epoch, target, protocol)
 
 
 def _share_member(member: sd.Member) -> r.GroupMember:
-    own = _partitions(member.assignment)
-    return r.GroupMember(*_identity(member, None), own, member.member_epoch, own, SHARE)
+    owned = _partitions(member.assignment)
+    return r.GroupMember(*_identity(member, None), owned, member.member_epoch, owned, SHARE)
 
 
 def _partitions(assignment: cd.Assignment) -> list[TopicPartition]:

@@ -41,7 +41,7 @@ class Refused(Exception):
 
     def __init__(self, text: str) -> None:
         """Shorten and sanitize the text, because the server may have written it."""
-        super().__init__("".join(each if each.isprintable() else "?" for each in text[:TEXT_MAX]))
+        super().__init__("".join(char if char.isprintable() else "?" for char in text[:TEXT_MAX]))
 
 
 def tokens(credentials: Credentials, nonce: str) -> Tokens:
@@ -87,8 +87,8 @@ def _scram(credentials: Credentials, nonce: str) -> Tokens:
     # The server appends its own nonce to that of the client. Without this check, somebody could
     # repeat an earlier exchange.
     fields = _fields(challenge)
-    whole, salt, iterations = fields.get("r", ""), fields.get("s", ""), fields.get("i", "")
-    if not whole.startswith(nonce) or len(whole) == len(nonce) or "m" in fields:
+    full_nonce, salt, iterations = fields.get("r", ""), fields.get("s", ""), fields.get("i", "")
+    if not full_nonce.startswith(nonce) or len(full_nonce) == len(nonce) or "m" in fields:
         raise Refused("the broker has sent an invalid SCRAM message")
     if not iterations.isdecimal() or not ITERATIONS_MIN <= int(iterations) <= ITERATIONS_MAX:
         raise Refused(
@@ -98,7 +98,7 @@ def _scram(credentials: Credentials, nonce: str) -> Tokens:
     salted = hashlib.pbkdf2_hmac(
         digest, credentials.password.encode(), _unpacked(salt), int(iterations)
     )
-    final = f"c=biws,r={whole}"  # "biws" is "n,,", the beginning of the first token
+    final = f"c=biws,r={full_nonce}"  # "biws" is "n,,", the beginning of the first token
     signed = b",".join((first.encode(), challenge, final.encode()))
     client_key = hmac.digest(salted, b"Client Key", digest)
     signature = hmac.digest(hashlib.new(digest, client_key).digest(), signed, digest)
@@ -113,7 +113,7 @@ def _scram(credentials: Credentials, nonce: str) -> Tokens:
 
 def _fields(message: bytes) -> dict[str, str]:
     """Return the attributes of a SCRAM message, such as `r=...,s=...,i=4096`."""
-    pairs = [each.partition("=") for each in message.decode("utf-8", "replace").split(",")]
+    pairs = [field.partition("=") for field in message.decode("utf-8", "replace").split(",")]
     return {name: value for name, _, value in pairs}
 
 

@@ -35,7 +35,7 @@ def remove_members(
     described = yield from describe_group(group)
     if not described.are_members_known:
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION, f"the members of group {group} are not known")
-    chosen = {each.member: each for each in _named(described, members)}
+    chosen = {member.member: member for member in _named(described, members)}
     why = (f"{BY_AN_ADMIN}: {reason}" if reason else BY_AN_ADMIN)[:REASON_CHARACTERS]
     codes: dict[str, int] = {}
     if described.type in HEARTBEATS:
@@ -47,15 +47,15 @@ def remove_members(
             response, _ = yield from at_coordinator(GROUPS, group, beat, lambda it: it.error_code)
             codes[id] = response.error_code
     elif chosen:
-        leaving = [MemberIdentity(id, each.instance_id, why) for id, each in chosen.items()]
+        leaving = [MemberIdentity(id, member.instance_id, why) for id, member in chosen.items()]
         request = LeaveGroupRequest(group_id=group, members=leaving)
         response, _ = yield from at_coordinator(GROUPS, group, request, lambda it: it.error_code)
         codes = dict.fromkeys(chosen, response.error_code)
-        codes |= {each.member_id: each.error_code for each in response.members}
+        codes |= {member.member_id: member.error_code for member in response.members}
     if any(codes.values()):
         # A member may have left meanwhile, or the request may have been repeated.
-        for each in (yield from describe_group(group)).members:
-            refuse(codes.get(each.member, 0), None, f"member {each.member} of group {group}")
+        for member in (yield from describe_group(group)).members:
+            refuse(codes.get(member.member, 0), None, f"member {member.member} of group {group}")
     return list(chosen)
 
 
@@ -63,13 +63,15 @@ def _named(group: r.Group, names: Iterable[str] | None) -> list[r.GroupMember]:
     if names is None:
         return group.members
     known: dict[str | None, list[r.GroupMember]] = {}
-    for each in group.members:
-        if each.process_id:
-            for name in {each.process_id, process_name(each.process_id)}:
-                known.setdefault(name, []).append(each)
-    known |= {name: [each] for each in group.members for name in (each.instance_id, each.member)}
+    for member in group.members:
+        if member.process_id:
+            for name in {member.process_id, process_name(member.process_id)}:
+                known.setdefault(name, []).append(member)
+    known |= {
+        name: [member] for member in group.members for name in (member.instance_id, member.member)
+    }
     try:
-        return [each for name in names for each in known[name]]
+        return [member for name in names for member in known[name]]
     except KeyError as error:
         text = f"group {group.group} has no member {error.args[0]}"
         raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, text) from None

@@ -49,10 +49,12 @@ DISPENSABLE: Final = {
 them."""
 
 REPEATS: Final[dict[tuple[str, str], Callable[[Any], bool]]] = {
-    ("DeleteTopics", "topics"): lambda r: [each.name for each in r.topics] == r.topic_names,
+    ("DeleteTopics", "topics"): lambda r: [topic.name for topic in r.topics] == r.topic_names,
     ("FindCoordinator", "coordinator_keys"): lambda r: r.coordinator_keys == [r.key],
-    ("LeaveGroup", "members"): lambda r: [each.member_id for each in r.members] == [r.member_id],
-    ("OffsetFetch", "groups"): lambda r: [each.group_id for each in r.groups] == [r.group_id],
+    ("LeaveGroup", "members"): lambda r: (
+        [member.member_id for member in r.members] == [r.member_id]
+    ),
+    ("OffsetFetch", "groups"): lambda r: [group.group_id for group in r.groups] == [r.group_id],
 }
 """The fields that have replaced older ones. Each function says whether the older fields of a
 request have the same content."""
@@ -74,9 +76,9 @@ def unmet_need(request: Message, version: int, wanted: int) -> Need | None:
     needs = list(_lost_fields(name, request, version, wanted))
     if name == "ListOffsets":
         topics = request.topics  # type: ignore[attr-defined]
-        asked = {each.timestamp for topic in topics for each in topic.partitions}
-        needs += [SPECIAL_TIMESTAMPS[each] for each in asked & SPECIAL_TIMESTAMPS.keys()]
-    return max((each for each in needs if each.version > version), default=None)
+        asked = {part.timestamp for topic in topics for part in topic.partitions}
+        needs += [SPECIAL_TIMESTAMPS[timestamp] for timestamp in asked & SPECIAL_TIMESTAMPS.keys()]
+    return max((need for need in needs if need.version > version), default=None)
 
 
 def _lost_fields(api: str, struct: Struct, version: int, wanted: int) -> Iterator[Need]:
@@ -87,8 +89,8 @@ def _lost_fields(api: str, struct: Struct, version: int, wanted: int) -> Iterato
             if value != field.default and not (repeats and repeats(struct)):
                 yield Need(field.versions.low, f"the field {field.name}")
         elif value is not None:
-            for each in value if field.is_array else [value]:
-                yield from _lost_fields(api, each, version, wanted)
+            for item in value if field.is_array else [value]:
+                yield from _lost_fields(api, item, version, wanted)
 
 
 @functools.cache

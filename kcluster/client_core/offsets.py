@@ -167,13 +167,13 @@ class GroupOffsets:
         self._read_at_ms = now_ms + self._exchange.timeouts.backoff_ms
         if response is None:
             return
-        code, found = fetched(response)
+        code, partitions = fetched(response)
         if code:
             self._coordination.refused(code, now_ms)
             if code not in NOT_YET:
                 self._membership.refused(code, now_ms)
             return
-        for tp, partition in found:
+        for tp, partition in partitions:
             if self._unread.get(tp) != wanted.get(tp) or partition.error_code:
                 continue
             self._unread.pop(tp, None)

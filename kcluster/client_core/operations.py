@@ -150,7 +150,7 @@ class Reason:
 def cluster() -> Operation[r.Cluster]:
     """The id of the cluster, its running brokers and its controller."""
     response = yield from described([])
-    brokers = [r.Broker(each.node_id, each.host, each.port, each.rack) for each in response.brokers]
+    brokers = [r.Broker(node.node_id, node.host, node.port, node.rack) for node in response.brokers]
     brokers.sort(key=lambda broker: broker.id)
     return r.Cluster(response.cluster_id, response.controller_id, brokers)
 
@@ -163,16 +163,16 @@ def topics(names: Sequence[str] | None = None, *, internal: bool = False) -> Ope
     Raises ApiError when one of `names` does not exist. `internal` includes internal topics such as
     `__consumer_offsets` when `names` is None."""
     response = yield from _described_in_full(names)
-    found = []
-    for topic in sorted(response.topics, key=lambda each: each.name or ""):
+    result = []
+    for topic in sorted(response.topics, key=lambda entry: entry.name or ""):
         if names is not None:
             refuse(topic.error_code, _no_topic(topic), "")
         elif topic.error_code or (topic.is_internal and not internal):
             continue
-        partitions = sorted(map(_partition, topic.partitions), key=lambda each: each.index)
+        partitions = sorted(map(_partition, topic.partitions), key=lambda part: part.index)
         id = topic_id_text(topic.topic_id)
-        found.append(r.Topic(topic.name or "", id, topic.is_internal, partitions))
-    return found
+        result.append(r.Topic(topic.name or "", id, topic.is_internal, partitions))
+    return result
 
 
 def _partition(part: m.MetadataResponsePartition) -> r.Partition:
@@ -195,7 +195,9 @@ def _described_in_full(names: Sequence[str] | None) -> Operation[m.MetadataRespo
     with Reason() as reason:
         while True:
             response = yield from described(names)
-            topic = next((each for each in response.topics if each.error_code in TRANSIENT), None)
+            topic = next(
+                (entry for entry in response.topics if entry.error_code in TRANSIENT), None
+            )
             if topic is None:
                 return response
             code = ErrorCode(topic.error_code)
@@ -317,12 +319,12 @@ def elect_leaders(
     refuse(response.error_code)
     return [
         r.Election(
-            TopicPartition(topic.topic, each.partition_id),
-            ErrorCode(each.error_code).name if each.error_code else None,
-            each.error_message or None,
+            TopicPartition(topic.topic, result.partition_id),
+            ErrorCode(result.error_code).name if result.error_code else None,
+            result.error_message or None,
         )
         for topic in response.replica_election_results
-        for each in topic.partition_result
+        for result in topic.partition_result
     ]
 
 
@@ -341,15 +343,15 @@ def configs(name: str, kind: str = "topic") -> Operation[list[r.Config]]:
     refuse(result.error_code, result.error_message)
     return [
         r.Config(
-            each.name,
-            each.value,
-            SOURCES.get(each.config_source, str(each.config_source)),
-            each.read_only,
-            each.is_sensitive,
-            each.documentation,
-            (each.documentation or "").partition(NO_EFFECT)[2],
+            config.name,
+            config.value,
+            SOURCES.get(config.config_source, str(config.config_source)),
+            config.read_only,
+            config.is_sensitive,
+            config.documentation,
+            (config.documentation or "").partition(NO_EFFECT)[2],
         )
-        for each in result.configs
+        for config in result.configs
     ]
 
 
@@ -414,9 +416,9 @@ def offsets(
     def request(some: list[TopicPartition]) -> Message:
         return list_offsets.list_offsets_request(dict.fromkeys(some, at), isolation)
 
-    found = yield from at_leaders(partitions, request)
+    results = yield from at_leaders(partitions, request)
     return {
-        tp: r.Offset(part.offset, part.timestamp, leader) for tp, (part, leader) in found.items()
+        tp: r.Offset(part.offset, part.timestamp, leader) for tp, (part, leader) in results.items()
     }
 
 
@@ -435,12 +437,12 @@ def delete_records(
         topics = per_topic(some, dr.DeleteRecordsTopic, part)
         return dr.DeleteRecordsRequest(topics=topics, timeout_ms=timeout_ms)
 
-    found = yield from at_leaders(before, request, timeout_ms + 5_000, keeps_refusals=True)
+    results = yield from at_leaders(before, request, timeout_ms + 5_000, keeps_refusals=True)
     return {
         tp: r.Offset(part.low_watermark, -1, leader)
         if not part.error_code
         else ApiError(ErrorCode(part.error_code))
-        for tp, (part, leader) in found.items()
+        for tp, (part, leader) in results.items()
     }
 
 
@@ -456,17 +458,17 @@ def at_leaders(
     response, and the id of the leader. Partitions whose leader has changed are asked for again.
     `topics_of` returns the topics of a response."""
     left = sorted(set(partitions))
-    found: dict[TopicPartition, tuple[Any, int]] = {}
+    results: dict[TopicPartition, tuple[Any, int]] = {}
     with Reason() as reason:
         while left:
             leaders = yield from _leaders(left)
-            led: dict[int, list[TopicPartition]] = {}
+            by_leader: dict[int, list[TopicPartition]] = {}
             for tp in left:
                 if leaders[tp] == NO_LEADER:
                     reason.error = ApiError(ErrorCode.LEADER_NOT_AVAILABLE, f"{tp} has no leader")
                 else:
-                    led.setdefault(leaders[tp], []).append(tp)
-            asked = sorted(led.items())
+                    by_leader.setdefault(leaders[tp], []).append(tp)
+            asked = sorted(by_leader.items())
             responses = yield [
                 Ask(leader, request(some), timeout_ms=timeout_ms) for leader, some in asked
             ]
@@ -480,11 +482,11 @@ def at_leaders(
                         continue
                     if not keeps_refusals:
                         refuse(code, None, str(tp))
-                    found[tp] = part, leader
-            left = [tp for tp in left if tp not in found]
+                    results[tp] = part, leader
+            left = [tp for tp in left if tp not in results]
             if left:
                 yield Pause(why=str(reason.error or ""))
-    return dict(sorted(found.items()))
+    return dict(sorted(results.items()))
 
 
 def per_topic(

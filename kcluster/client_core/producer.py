@@ -158,10 +158,12 @@ class ProducerCore:
     def unfinished(self) -> list[Delivery]:
         """Return the records that are neither acknowledged nor failed: those that belong to no
         batch yet, and the last one of each batch."""
-        found = [each.delivery for topic in self._unplaced for each in self._topics[topic].waiting]
+        deliveries = [
+            record.delivery for topic in self._unplaced for record in self._topics[topic].waiting
+        ]
         for state in self._partitions:
-            found += [Delivery(batch, batch.count - 1) for batch in state.batches]
-        return found
+            deliveries += [Delivery(batch, batch.count - 1) for batch in state.batches]
+        return deliveries
 
     def disown(self) -> None:
         """Fail all unfinished records in a forked child process, because the parent sends them."""
@@ -185,7 +187,7 @@ class ProducerCore:
         others = [self.exchange.next_deadline()]
         if self.transactions is not None:
             others.append(self.transactions.next_deadline())
-        deadlines += [each for each in others if each is not None]
+        deadlines += [at for at in others if at is not None]
         return min(deadlines, default=None)
 
     def tick(self, now_ms: int) -> None:
@@ -251,12 +253,12 @@ class ProducerCore:
             if view.leaders:
                 self._unplaced.discard(topic)
                 known.waiting = []
-                for each in waiting:
-                    self.buffered_bytes -= each.size
+                for record in waiting:
+                    self.buffered_bytes -= record.size
                     self._place(
-                        known, topic, each.partition, each.key, each.value, each.headers,
-                        each.timestamp_ms, now_ms, each.deadline_ms, each.delivery,
-                        each.on_delivery,
+                        known, topic, record.partition, record.key, record.value, record.headers,
+                        record.timestamp_ms, now_ms, record.deadline_ms, record.delivery,
+                        record.on_delivery,
                     )  # fmt: skip
                 if known.is_flushed:
                     known.is_flushed = False
@@ -280,17 +282,19 @@ class ProducerCore:
         """Give up the records of a topic that belong to no batch yet: all of them, or those whose
         deadline is not after `due_ms`."""
         known = self._topics[topic]
-        waiting = [each for each in known.waiting if due_ms is None or each.deadline_ms <= due_ms]
+        waiting = [
+            record for record in known.waiting if due_ms is None or record.deadline_ms <= due_ms
+        ]
         known.waiting = known.waiting[len(waiting) :]
         if not known.waiting:
             self._unplaced.discard(topic)
-        self.buffered_bytes -= sum(each.size for each in waiting)
+        self.buffered_bytes -= sum(record.size for record in waiting)
         failed = Batch(TopicPartition(topic, -1), 0, 0)
         failed.count = len(waiting)
-        for each in waiting:
-            each.delivery._placed(failed, 0)
-            if each.on_delivery is not None:
-                failed.callbacks.append((each.on_delivery, each.delivery))
+        for record in waiting:
+            record.delivery._placed(failed, 0)
+            if record.on_delivery is not None:
+                failed.callbacks.append((record.on_delivery, record.delivery))
         self._ended(failed, Failed(topic, -1, len(waiting), code, message))
 
     def _place(
@@ -410,9 +414,9 @@ class ProducerCore:
         if isinstance(self._id, ProducerTransactions):
             if not self._id.has_or_adds(state.tp):
                 self._id.add(
-                    each.tp
-                    for each in self._partitions
-                    if each.batches and self.exchange.leader(each.tp) != NO_LEADER
+                    other.tp
+                    for other in self._partitions
+                    if other.batches and self.exchange.leader(other.tp) != NO_LEADER
                 )
             return state.tp in self._id.partitions
         if self._is_idempotent and self._id.current == NO_PRODUCER:
@@ -561,7 +565,9 @@ class ProducerCore:
         self.events.append(outcome)
         if len(self.events) > EVENTS_MAX:
             older, newer = self.events[: EVENTS_MAX // 2], self.events[EVENTS_MAX // 2 :]
-            failed: list[Delivered | Failed] = [each for each in older if isinstance(each, Failed)]
+            failed: list[Delivered | Failed] = [
+                event for event in older if isinstance(event, Failed)
+            ]
             self.events = failed[-EVENTS_MAX // 4 :] + newer
 
 

@@ -48,8 +48,8 @@ RESULTS: Final = {
 
 def _error_codes(response: Any) -> list[int]:
     """Return the error code of a whole response, and those of the results in its lists."""
-    lists = (each for each in astuple(response) if isinstance(each, list))
-    parts = (response, *(part for each in lists for part in each))
+    lists = (value for value in astuple(response) if isinstance(value, list))
+    parts = (response, *(part for items in lists for part in items))
     return [part.error_code for part in parts if hasattr(part, "error_code")]
 
 
@@ -80,9 +80,11 @@ class Repetition:
         else:
             results = getattr(response, self._field)
             self.response = replace(response, **{self._field: self._settled + results})
-            self._settled += [each for each in results if each.error_code not in self._repeated]
-            left = [each for each in results if each.error_code in self._repeated]
-            self.errors = {each.error_code for each in left}
+            self._settled += [
+                result for result in results if result.error_code not in self._repeated
+            ]
+            left = [result for result in results if result.error_code in self._repeated]
+            self.errors = {result.error_code for result in left}
             self.request = _only(self.request, left)
         return self._pause() if self.errors else None
 
@@ -93,9 +95,9 @@ class Repetition:
             end = "the request was not repeated, because the time would not suffice"
             if is_in_flight:
                 end = "the repeated request had no response in time, and may have taken effect"
-            for each in getattr(self.response, self._field):
-                if each.error_code in self._repeated:
-                    each.error_message = f"{self._why}; {end}"
+            for result in getattr(self.response, self._field):
+                if result.error_code in self._repeated:
+                    result.error_message = f"{self._why}; {end}"
         return self.response
 
     def _pause(self) -> Pause:
@@ -117,12 +119,12 @@ class Repetition:
 
 def _only(request: Any, results: list[Any]) -> Any:
     """Return a copy of a request that changes topics, with only the topics of these results."""
-    names = {each.name for each in results} - {None}
+    names = {result.name for result in results} - {None}
     if not isinstance(request, DeleteTopicsRequest):
-        return replace(request, topics=[each for each in request.topics if each.name in names])
-    ids = {each.topic_id for each in results} - {ZERO_UUID}
+        return replace(request, topics=[topic for topic in request.topics if topic.name in names])
+    ids = {result.topic_id for result in results} - {ZERO_UUID}
     return replace(
         request,
-        topics=[each for each in request.topics if each.name in names or each.topic_id in ids],
+        topics=[topic for topic in request.topics if topic.name in names or topic.topic_id in ids],
         topic_names=[name for name in request.topic_names if name in names],
     )

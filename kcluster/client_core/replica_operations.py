@@ -86,7 +86,7 @@ def describe_log_dirs(brokers: Iterable[int] | None = None) -> Operation[list[r.
         ask, response = Ask(broker, DescribeLogDirsRequest(topics=None)), None
         while broker in running and (response := (yield ask)) is None:
             yield Pause(why=f"broker {broker} does not respond")
-            running = [each.id for each in (yield from cluster()).brokers]
+            running = [node.id for node in (yield from cluster()).brokers]
         if response is None:
             if brokers is None:
                 continue

@@ -64,7 +64,7 @@ class Topic(msgspec.Struct, frozen=True):
 
     @property
     def replication_factor(self) -> int:
-        return max((len(each.replicas) for each in self.partitions), default=0)
+        return max((len(partition.replicas) for partition in self.partitions), default=0)
 
 
 class NewTopic(msgspec.Struct, frozen=True):
@@ -294,7 +294,7 @@ class Group(msgspec.Struct, frozen=True):
     @property
     def processes(self) -> int:
         """How many instances of Kafka Streams have members in a streams group; otherwise 0."""
-        return len({each.process_id for each in self.members if each.process_id})
+        return len({member.process_id for member in self.members if member.process_id})
 
     @property
     def why_not_ready(self) -> str:
@@ -302,7 +302,7 @@ class Group(msgspec.Struct, frozen=True):
         if self.state != NOT_READY:
             return ""
         names = first_names(self.missing_topics, 3)
-        if any(name in each.sources for each in self.topology for name in self.missing_topics):
+        if any(name in part.sources for part in self.topology for name in self.missing_topics):
             return f"source topics are missing: {names}"
         # StreamsGroupDescribe has no status, and no co-partition groups to derive one from.
         reason = "its topics are new, or their numbers of partitions do not fit together"

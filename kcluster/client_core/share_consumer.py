@@ -192,7 +192,7 @@ class ShareConsumerCore:
                 records, size = locked.batches.take(room - len(taken), free_bytes)
                 free_bytes -= size
                 if records:
-                    locked.held = {each.record.offset: each for each in records}
+                    locked.held = {record.record.offset: record for record in records}
                     self._holding.append(locked)
                     taken += records
             if locked.batches.left:
@@ -206,9 +206,9 @@ class ShareConsumerCore:
         """Put back these records of the last `take`. They are returned again, like renewed
         records."""
         for locked in self._holding:
-            for each in taken:
-                if locked.held.get(each.offset) is each:
-                    locked.renewed[each.offset] = True
+            for record in taken:
+                if locked.held.get(record.offset) is record:
+                    locked.renewed[record.offset] = True
 
     def acknowledge(self, record: AcquiredRecord, kind: AcknowledgeType, now_ms: int) -> None:
         """Acknowledge a record that `poll` has returned. Raises UsageError for any other record,
@@ -262,10 +262,10 @@ class ShareConsumerCore:
     @property
     def unsettled(self) -> set[TopicPartition]:
         """The partitions with acknowledgements that have no result yet."""
-        found = {locked.partition.tp for locked in self._holding if locked.to_renew}
+        partitions = {locked.partition.tp for locked in self._holding if locked.to_renew}
         for session in self._sessions.values():
-            found.update(one.tp for one in (*session.waiting, *session.sent))
-        return found
+            partitions.update(partition.tp for partition in (*session.waiting, *session.sent))
+        return partitions
 
     @property
     def has_unsent(self) -> bool:
@@ -310,7 +310,7 @@ class ShareConsumerCore:
             self._buffered[0].release_at_ms if self._buffered else None,
             self._close_by_ms if self._sessions else None,
         )
-        return min((each for each in deadlines if each is not None), default=None)
+        return min((at for at in deadlines if at is not None), default=None)
 
     def tick(self, now_ms: int) -> None:
         self.exchange.tick(now_ms)
@@ -326,9 +326,12 @@ class ShareConsumerCore:
             self._buffered.popleft()
         if self._send_at_ms is not None and now_ms >= self._send_at_ms:
             self._send_at_ms = None
-            self._due.update(one for one in self._sessions.values() if one.waiting)
+            self._due.update(other for other in self._sessions.values() if other.waiting)
             self._due.update(locked.session for locked in self._holding if locked.to_renew)
-        for session in [*self._sessions.values(), *(one.session for one in self._holding)]:
+        for session in [
+            *self._sessions.values(),
+            *(locked_records.session for locked_records in self._holding),
+        ]:
             if session in self._due and not (session.is_asking or self.is_closing):
                 self._send(session, now_ms)
         self._due = {session for session in self._due if not session.is_over}
@@ -402,7 +405,7 @@ class ShareConsumerCore:
             session.acknowledge(self._acknowledged, now_ms)
             return
         self._due.discard(session)
-        asked = [(one, one.to_renew) for one in self._holding if one.session is session]
+        asked = [(held, held.to_renew) for held in self._holding if held.session is session]
         for locked, offsets in asked:
             locked.to_renew = set()
             for offset in sorted(offsets):
@@ -471,8 +474,8 @@ class ShareConsumerCore:
             if len(leaders) > 1:
                 wait_ms = min(wait_ms, TURN_MS) if self._empty.issuperset(leaders) else 0
             turns = {broker_id: turn for turn, broker_id in enumerate(self._fetched_ms)}
-            leaders = [one for one in leaders if one not in self._fetching]
-            leaders = sorted(leaders, key=lambda one: turns.get(one, -1))[:1]
+            leaders = [id for id in leaders if id not in self._fetching]
+            leaders = sorted(leaders, key=lambda id: turns.get(id, -1))[:1]
         count = settings.max_records if limit is None else min(limit, settings.max_records)
         for broker_id in leaders:
             session, partitions = self._session(broker_id), led[broker_id]

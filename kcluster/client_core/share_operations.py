@@ -47,14 +47,14 @@ def starts(group: str) -> Operation[Starts]:
     """Return the start offsets and the lag of a group, in all partitions for which it has a state.
     Raises ApiError when the coordinator refuses the group or one of the partitions."""
     response, _ = yield from at_coordinator(
-        GROUPS, group, _request([group]), lambda each: _code(each.groups[0]), is_read_only=True
+        GROUPS, group, _request([group]), lambda reply: _code(reply.groups[0]), is_read_only=True
     )
-    [found] = response.groups
-    refuse(found.error_code, found.error_message, f"group {group}")
-    for tp, part in _partitions(found.topics):
+    [result] = response.groups
+    refuse(result.error_code, result.error_message, f"group {group}")
+    for tp, part in _partitions(result.topics):
         if part.error_code not in NOT_THE_LEADER:
             refuse(part.error_code, part.error_message, f"the offset of group {group} in {tp}")
-    return _starts(found)
+    return _starts(result)
 
 
 def starts_by_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Starts]]:
@@ -77,7 +77,7 @@ def starts_by_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, St
 
 def known(found: Starts) -> dict[TopicPartition, int]:
     """Return the start offsets of the partitions that have one."""
-    return {tp: each.offset for tp, each in found.items() if each.offset is not None}
+    return {tp: start.offset for tp, start in found.items() if start.offset is not None}
 
 
 def _request(groups: list[str]) -> so.DescribeShareGroupOffsetsRequest:
@@ -122,7 +122,7 @@ def alter(group: str, offsets: Mapping[TopicPartition, int]) -> Operation[None]:
     request = ao.AlterShareGroupOffsetsRequest(group_id=group, topics=topics)
 
     def code_of(response: ao.AlterShareGroupOffsetsResponse) -> int:
-        codes = {each.error_code for topic in response.responses for each in topic.partitions}
+        codes = {entry.error_code for topic in response.responses for entry in topic.partitions}
         return response.error_code or min(codes & NOT_YET, default=0)
 
     response = yield from _change(group, request, code_of)
@@ -147,7 +147,7 @@ def delete(group: str, partitions: Iterable[TopicPartition]) -> Operation[None]:
         topics=[do.DeleteShareGroupOffsetsRequestTopic(topic_name=name) for name in topics],
     )
     # The errors of single topics are final: a second request would fail for those that are deleted.
-    response = yield from _change(group, request, lambda each: each.error_code)
+    response = yield from _change(group, request, lambda reply: reply.error_code)
     for topic in response.responses:
         refuse(topic.error_code, topic.error_message, f"topic {topic.topic_name}")
 

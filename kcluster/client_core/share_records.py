@@ -79,8 +79,8 @@ class AcquiredBatches:
         does not return."""
         self.tp = tp
         self.left = deque(
-            sorted((one.first_offset, one.last_offset, one.delivery_count)
-                   for one in data.acquired_records if one.first_offset <= one.last_offset)
+            sorted((acquired.first_offset, acquired.last_offset, acquired.delivery_count)
+                   for acquired in data.acquired_records if acquired.first_offset <= acquired.last_offset)
         )  # fmt: skip
         """The offsets that were not taken yet: (first, last, delivery count)."""
         self._acknowledge = acknowledge
@@ -136,17 +136,17 @@ class AcquiredBatches:
 
     def _decode(self, buffer: memoryview) -> Iterator[tuple[list[Record], int]]:
         """Yields decoded records with their size. Afterwards, `left` is empty."""
-        found, rest = [], AcknowledgeType.GAP
+        complete, rest = [], AcknowledgeType.GAP
         try:
-            for each in batches(buffer):
-                found.append(each)
+            for batch in batches(buffer):
+                complete.append(batch)
         except RemoteProtocolError as error:
             rest = AcknowledgeType.RELEASE
             self._damaged(f"the rest of a response is damaged, and was released: {error}")
-        for number, (position, header) in enumerate(found, 1):
+        for number, (position, header) in enumerate(complete, 1):
             # The last offset in the header of a damaged batch may be wrong.
-            is_last = number == len(found)
-            end_offset = END if is_last else found[number][1].base_offset
+            is_last = number == len(complete)
+            end_offset = END if is_last else complete[number][1].base_offset
             if is_last and rest is AcknowledgeType.RELEASE:
                 end_offset = header.last_offset + 1
             if not self.left or end_offset <= self.left[0][0]:

@@ -110,14 +110,18 @@ class ShareSession:
         """Send this request for these partitions, which must include those in `waiting`. The
         request names only the changes since the last one, and the acknowledgements."""
         self.sent, self.waiting = self.waiting, {}
-        named = [one for one in partitions if one in self.sent or one not in self._partitions]
+        named = [
+            partition
+            for partition in partitions
+            if partition in self.sent or partition not in self._partitions
+        ]
         request.topics = [
-            sf.FetchTopic(topic_id, [sf.FetchPartition(one.tp.partition, 0, self._batches(one))
-                                     for one in of_topic])
+            sf.FetchTopic(topic_id, [sf.FetchPartition(partition.tp.partition, 0, self._batches(partition))
+                                     for partition in of_topic])
             for topic_id, of_topic in _by_id(named).items()
         ]  # fmt: skip
         request.forgotten_topics_data = [
-            sf.ForgottenTopic(topic_id, [one.tp.partition for one in of_topic])
+            sf.ForgottenTopic(topic_id, [partition.tp.partition for partition in of_topic])
             for topic_id, of_topic in _by_id(self._partitions.difference(partitions)).items()
         ]
         self._partitions = set(partitions)
@@ -137,8 +141,8 @@ class ShareSession:
         if closes:
             self.epoch = CLOSES
         topics = [
-            sa.AcknowledgeTopic(topic_id, [sa.AcknowledgePartition(one.tp.partition,
-                                           self._batches(one)) for one in of_topic])
+            sa.AcknowledgeTopic(topic_id, [sa.AcknowledgePartition(partition.tp.partition,
+                                           self._batches(partition)) for partition in of_topic])
             for topic_id, of_topic in _by_id(self.sent).items()
         ]  # fmt: skip
         request = sa.ShareAcknowledgeRequest(is_renew_ack=renews, topics=topics)
@@ -146,13 +150,16 @@ class ShareSession:
 
     def _batches(self, partition: SharePartition) -> list[sa.AcknowledgementBatch]:
         """Return the acknowledgements of a partition in `sent`, in ascending order."""
-        found: list[sa.AcknowledgementBatch] = []
+        batches: list[sa.AcknowledgementBatch] = []
         for first, last, kind in sorted(self.sent.get(partition, ())):
-            if found and (found[-1].last_offset + 1, *found[-1].acknowledge_types) == (first, kind):
-                found[-1].last_offset = last
+            if batches and (batches[-1].last_offset + 1, *batches[-1].acknowledge_types) == (
+                first,
+                kind,
+            ):
+                batches[-1].last_offset = last
             else:
-                found.append(sa.AcknowledgementBatch(first, last, [kind.value]))
-        return found
+                batches.append(sa.AcknowledgementBatch(first, last, [kind.value]))
+        return batches
 
     def _ask(
         self,
@@ -169,7 +176,9 @@ class ShareSession:
 
         def on_response(response: Any, now_ms: int) -> None:
             self.is_asking = False
-            asked = {(one.topic_id, one.tp.partition): one for one in partitions}
+            asked = {
+                (partition.topic_id, partition.tp.partition): partition for partition in partitions
+            }
             parts = {
                 asked[key]: data
                 for topic in (response.responses if response is not None else ())
@@ -185,7 +194,7 @@ class ShareSession:
             done(response, parts, now_ms)
 
         self._exchange.ask_leader(
-            self.broker_id, [one.tp for one in partitions], request, VERSION, on_response,
+            self.broker_id, [partition.tp for partition in partitions], request, VERSION, on_response,
             now_ms=now_ms, timeout_ms=wait_ms + self._exchange.timeouts.request_ms, wait_ms=wait_ms,
         )  # fmt: skip
 
@@ -228,7 +237,7 @@ class ShareSession:
 
 
 def _by_id(partitions: Iterable[SharePartition]) -> dict[TopicId, list[SharePartition]]:
-    found: dict[TopicId, list[SharePartition]] = {}
-    for one in sorted(partitions):
-        found.setdefault(one.topic_id, []).append(one)
-    return found
+    groups: dict[TopicId, list[SharePartition]] = {}
+    for partition in sorted(partitions):
+        groups.setdefault(partition.topic_id, []).append(partition)
+    return groups

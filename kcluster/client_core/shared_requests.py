@@ -123,7 +123,7 @@ class SharedRequests(AdminCore):
     def trouble(self, longer_ms: int) -> str:
         """Return why a request has waited for more than `longer_ms`, or "" if none has."""
         since_ms = self.now_ms - longer_ms
-        reasons = [each.why for each in self._waiting if each.asked_ms < since_ms]
+        reasons = [entry.why for entry in self._waiting if entry.asked_ms < since_ms]
         reasons += ["no broker responds" for _, asked_ms in self._refreshes if asked_ms < since_ms]
         reasons += [
             f"it responds with {error_name(code)} for {tp}"
@@ -131,9 +131,9 @@ class SharedRequests(AdminCore):
             if first_ms < since_ms < last_ms
         ]
         reasons += [
-            f"{self.exchange.name_of(each.broker_id)} does not respond"
-            for each in self.exchange.pending()
-            if each.asked_ms < since_ms
+            f"{self.exchange.name_of(pending.broker_id)} does not respond"
+            for pending in self.exchange.pending()
+            if pending.asked_ms < since_ms
         ]
         return (self.exchange.why_unreachable() or reasons[0]) if reasons else ""
 

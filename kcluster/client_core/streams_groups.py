@@ -21,12 +21,12 @@ def topology_of(group: st.DescribedGroup) -> list[r.Subtopology]:
     parts = group.topology.subtopologies if group.topology is not None else None
     return [
         r.Subtopology(
-            each.subtopology_id,
-            sorted(each.source_topics),
-            sorted(topic.name for topic in each.repartition_source_topics),
-            sorted(topic.name for topic in each.state_changelog_topics),
+            part.subtopology_id,
+            sorted(part.source_topics),
+            sorted(topic.name for topic in part.repartition_source_topics),
+            sorted(topic.name for topic in part.state_changelog_topics),
         )
-        for each in sorted(parts or (), key=_by_number)
+        for part in sorted(parts or (), key=_by_number)
     ]
 
 
@@ -41,7 +41,7 @@ def member_of(
 ) -> r.GroupMember:
     """Convert a described member to a GroupMember. `identity` has its member id, instance id,
     client id and host."""
-    topics = {each.id: each.reads for each in topology}
+    topics = {part.id: part.reads for part in topology}
 
     def read_by(assignment: st.Assignment) -> list[TopicPartition]:
         """Return the partitions that the active tasks read. A task reads the partition with its
@@ -53,10 +53,10 @@ def member_of(
             for index in tasks.partitions
         )
 
-    own, target = member.assignment, member.target_assignment
+    current, target = member.assignment, member.target_assignment
     return r.GroupMember(
-        *identity, read_by(own), member.member_epoch, read_by(target),
-        CLASSIC if member.is_classic else r.STREAMS, member.process_id, _tasks(own), _tasks(target),
+        *identity, read_by(current), member.member_epoch, read_by(target),
+        CLASSIC if member.is_classic else r.STREAMS, member.process_id, _tasks(current), _tasks(target),
     )  # fmt: skip
 
 
@@ -74,9 +74,9 @@ def with_topics(groups: list[r.Group]) -> Operation[list[r.Group]]:
     lacks, and which partitions its tasks really read. The topics of one subtopology may differ in
     their numbers of partitions, as in a merge of two streams."""
     unclear = {
-        group.group: {name for each in group.topology for name in (*each.reads, *each.changelogs)}
+        group.group: {name for part in group.topology for name in (*part.reads, *part.changelogs)}
         for group in groups
-        if group.state == r.NOT_READY or any(len(each.reads) > 1 for each in group.topology)
+        if group.state == r.NOT_READY or any(len(part.reads) > 1 for part in group.topology)
     }
     if not any(unclear.values()):
         return groups
@@ -88,13 +88,15 @@ def with_topics(groups: list[r.Group]) -> Operation[list[r.Group]]:
     def completed(group: r.Group) -> r.Group:
         lacking = unclear[group.group] & missing if group.state == r.NOT_READY else set()
         # Kafka creates no internal topic while a source topic is missing (InternalTopicManager).
-        lacking = lacking & {name for each in group.topology for name in each.sources} or lacking
-        members = [_within(each, existing) for each in group.members]
+        lacking = lacking & {name for part in group.topology for name in part.sources} or lacking
+        members = [_within(member, existing) for member in group.members]
         return replace(group, members=members, missing_topics=sorted(lacking))
 
     return [completed(group) if group.group in unclear else group for group in groups]
 
 
 def _within(member: r.GroupMember, existing: Container[TopicPartition]) -> r.GroupMember:
-    own = [tp for tp in member.partitions if tp in existing]
-    return replace(member, partitions=own, target=[tp for tp in member.target if tp in existing])
+    assigned = [tp for tp in member.partitions if tp in existing]
+    return replace(
+        member, partitions=assigned, target=[tp for tp in member.target if tp in existing]
+    )

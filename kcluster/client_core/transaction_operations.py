@@ -55,32 +55,34 @@ def transactions() -> Operation[list[r.TransactionListing]]:
     The list is always complete. Raises ApiError when some ids have no coordinator until the
     operation times out."""
     responses = yield from at_all_coordinators(TRANSACTIONS, lt.ListTransactionsRequest())
-    found = [
+    listings = [
         r.TransactionListing(
-            each.transactional_id, each.transaction_state, each.producer_id, broker
+            state.transactional_id, state.transaction_state, state.producer_id, broker
         )
         for broker, response in responses
-        for each in response.transaction_states
+        for state in response.transaction_states
     ]
-    return sorted(found, key=lambda each: each.transactional_id)
+    return sorted(listings, key=lambda listing: listing.transactional_id)
 
 
 def describe_transactions(ids: Iterable[str] | None = None) -> Operation[list[r.Transaction]]:
     """Describe all transactional ids, or those of `ids` that exist, sorted."""
     wanted = None if ids is None else frozenset(ids)
-    return (yield from _describe(lambda each: wanted is None or each.transactional_id in wanted))
+    return (
+        yield from _describe(lambda listing: wanted is None or listing.transactional_id in wanted)
+    )
 
 
 def _describe(is_wanted: Callable[[r.TransactionListing], bool]) -> Operation[list[r.Transaction]]:
     with Reason() as reason:
         while True:
             ids: dict[int, list[str]] = {}
-            for each in (yield from transactions()):
-                if is_wanted(each):
-                    ids.setdefault(each.coordinator, []).append(each.transactional_id)
+            for listing in (yield from transactions()):
+                if is_wanted(listing):
+                    ids.setdefault(listing.coordinator, []).append(listing.transactional_id)
             parts = in_parts(ids)
             requests = [(id, dt.DescribeTransactionsRequest(some)) for id, some in parts]
-            responses = yield [Ask(*each, timeout_ms=FIRST_TIMEOUT_MS) for each in requests]
+            responses = yield [Ask(*request, timeout_ms=FIRST_TIMEOUT_MS) for request in requests]
             if None in responses:
                 yield from reason.wait(ErrorCode.COORDINATOR_NOT_AVAILABLE)
                 continue
@@ -96,10 +98,10 @@ def _describe(is_wanted: Callable[[r.TransactionListing], bool]) -> Operation[li
             # An id that was listed may have expired since.
             for code in codes - {ErrorCode.TRANSACTIONAL_ID_NOT_FOUND}:
                 refuse(code)
-            found = [
+            results = [
                 _transaction(state, broker) for state, broker in states if not state.error_code
             ]
-            return sorted(found, key=lambda each: each.transactional_id)
+            return sorted(results, key=lambda transaction: transaction.transactional_id)
 
 
 def _transaction(state: dt.TransactionState, coordinator: int) -> r.Transaction:
@@ -131,7 +133,7 @@ def fence_producer(transactional_id: str) -> Operation[None]:
             transactional_id=transactional_id, transaction_timeout_ms=timeout_ms
         )
         response, _ = yield from at_coordinator(
-            TRANSACTIONS, transactional_id, request, lambda each: each.error_code
+            TRANSACTIONS, transactional_id, request, lambda reply: reply.error_code
         )
         is_too_long = response.error_code == ErrorCode.INVALID_TRANSACTION_TIMEOUT
         if not is_too_long or timeout_ms == 1:
@@ -153,34 +155,40 @@ def open_transactions(
     if not in_logs:
         return []
     producers = {producer.producer_id for _, producer in in_logs}
-    described = yield from _describe(lambda each: each.producer_id in producers)
-    known = {each.producer_id: each for each in described}
-    found = []
+    described = yield from _describe(lambda listing: listing.producer_id in producers)
+    known = {entry.producer_id: entry for entry in described}
+    results = []
     for tp, producer in in_logs:
         transaction = known.get(producer.producer_id)
         if transaction is not None and tp not in transaction.partitions:
             transaction = None
-        found.append(_open(tp, producer, transaction))
-    return (yield from _without_ended(found))
+        results.append(_open(tp, producer, transaction))
+    return (yield from _without_ended(results))
 
 
-def _without_ended(found: list[r.OpenTransaction]) -> Operation[list[r.OpenTransaction]]:
+def _without_ended(candidates: list[r.OpenTransaction]) -> Operation[list[r.OpenTransaction]]:
     """Leave out transactions that have ended since the leaders were asked. They would seem to hang,
     because their coordinator has forgotten their partitions."""
     doubtful = {
-        TopicPartition(each.topic, each.partition) for each in found if not each.transaction
+        TopicPartition(transaction.topic, transaction.partition)
+        for transaction in candidates
+        if not transaction.transaction
     }
     if not doubtful:
-        return found
+        return candidates
     still_open = {
         (tp, producer.producer_id, producer.current_txn_start_offset)
         for tp, producer in (yield from _open_in_logs(doubtful))
     }
     return [
-        each
-        for each in found
-        if each.transaction is not None
-        or (TopicPartition(each.topic, each.partition), each.producer_id, each.first_offset)
+        transaction
+        for transaction in candidates
+        if transaction.transaction is not None
+        or (
+            TopicPartition(transaction.topic, transaction.partition),
+            transaction.producer_id,
+            transaction.first_offset,
+        )
         in still_open
     ]
 
@@ -202,10 +210,10 @@ def _open(
 
 def _all_partitions() -> Operation[list[TopicPartition]]:
     return [
-        TopicPartition(topic.name, each.index)
+        TopicPartition(topic.name, partition.index)
         for topic in (yield from topics(internal=True))
-        for each in topic.partitions
-        if each.leader != NO_LEADER
+        for partition in topic.partitions
+        if partition.leader != NO_LEADER
     ]
 
 
@@ -216,16 +224,16 @@ def _open_in_logs(
         topics = per_topic(some, dp.TopicRequest, lambda tp: tp.partition)
         return dp.DescribeProducersRequest(topics=topics)
 
-    found: dict[TopicPartition, tuple[Any, int]] = {}
+    results: dict[TopicPartition, tuple[Any, int]] = {}
     left = sorted(partitions)
     while left:
-        found |= yield from at_leaders(left[:PARTITIONS_PER_REQUEST], request)
+        results |= yield from at_leaders(left[:PARTITIONS_PER_REQUEST], request)
         left = left[PARTITIONS_PER_REQUEST:]
     return [
         (tp, producer)
-        for tp, (part, _) in found.items()
+        for tp, (part, _) in results.items()
         for producer in sorted(
-            part.active_producers, key=lambda each: each.current_txn_start_offset
+            part.active_producers, key=lambda state: state.current_txn_start_offset
         )
         if producer.current_txn_start_offset >= 0
     ]
@@ -239,7 +247,9 @@ def abort_transaction(partition: TopicPartition, first_offset: int) -> Operation
     partitions."""
     about = f"the transaction at offset {first_offset} of {partition}"
     in_log = yield from open_transactions([partition])
-    hanging = next((each for each in in_log if each.first_offset == first_offset), None)
+    hanging = next(
+        (transaction for transaction in in_log if transaction.first_offset == first_offset), None
+    )
     if hanging is None:
         raise ApiError(ErrorCode.INVALID_TXN_STATE, f"{about} is not open")
     if hanging.transaction is not None:
@@ -260,4 +270,6 @@ def abort_transaction(partition: TopicPartition, first_offset: int) -> Operation
         )
         return wm.WriteTxnMarkersRequest(markers=[marker])
 
-    yield from at_leaders([partition], request, topics_of=lambda each: each.markers[0].topics)
+    yield from at_leaders(
+        [partition], request, topics_of=lambda response: response.markers[0].topics
+    )

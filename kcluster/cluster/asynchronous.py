@@ -88,8 +88,8 @@ def _of_cluster(
     @functools.wraps(method)
     async def call(self: AsyncCluster, /, *args: P.args, **given: P.kwargs) -> T:
         # A subclass may have a method of its own.
-        own: Callable[P, T] = getattr(self._cluster, method.__name__)
-        return await self._calls.run(own, *args, **given)
+        bound: Callable[P, T] = getattr(self._cluster, method.__name__)
+        return await self._calls.run(bound, *args, **given)
 
     return call
 
@@ -102,12 +102,12 @@ def _cancellable(
 
     @functools.wraps(method)
     async def call(self: AsyncCluster, /, *args: P.args, **given: P.kwargs) -> T:
-        own: Callable[[], T] = functools.partial(
+        bound: Callable[[], T] = functools.partial(
             getattr(self._cluster, method.__name__), *args, **given
         )
         cancelled, context = threading.Event(), contextvars.Context()
         context.run(IS_CANCELLED.set, cancelled.is_set)
-        task = asyncio.create_task(self._calls.run(lambda: context.run(own)))
+        task = asyncio.create_task(self._calls.run(lambda: context.run(bound)))
         try:
             await asyncio.wait([task])
         finally:
@@ -237,10 +237,10 @@ class AsyncCluster:
         replicas: int | None = None,
     ) -> AsyncTopic:
         """See `Cluster.topic`."""
-        made = await self._calls.run(
+        topic = await self._calls.run(
             self._cluster.topic, name, partitions, config, replicas=replicas
         )
-        return AsyncTopic(made, self._calls)
+        return AsyncTopic(topic, self._calls)
 
     close = _of_cluster(Cluster.close)
     image = _of_cluster(Cluster.image)

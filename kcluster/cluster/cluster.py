@@ -263,9 +263,9 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
         self._scenarios = ()
         repair(self._connections, in_ms(timeout))
         if self.security.has_tls:  # `show_certificate` may have replaced the good one.
-            own = self._file()
+            file = self._file()
             certificates.prepare(
-                self.security_dir, certificates.hosts_of(own), certificates.addresses_of(own)
+                self.security_dir, certificates.hosts_of(file), certificates.addresses_of(file)
             )
 
     def reset(self, *, file: str | Path | None = None) -> None:
@@ -300,11 +300,13 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
             raise error.reworded(why="\n".join(filter(None, (error.why, emptied)))) from None
 
     def _content_of_reset(self, added: Path | None) -> Content:
-        own, origin = self._content, Origin.of(self.directory)
-        if own is not None:
-            origin = own.origin.with_files(project.path for project in own.projects if project.path)
+        content, origin = self._content, Origin.of(self.directory)
+        if content is not None:
+            origin = content.origin.with_files(
+                project.path for project in content.projects if project.path
+            )
         origin = msgspec.structs.replace(origin, schemas=str(self.schemas or ""))
-        return Content.of_reset(origin, added, own.projects if own else ())
+        return Content.of_reset(origin, added, content.projects if content else ())
 
     # --- time -----------------------------------------------------------------------------
 

@@ -162,8 +162,8 @@ class Description(msgspec.Struct, kw_only=True):
         self.brokers = self.brokers or project.brokers.count
         self.like_kafka = self.like_kafka or project.brokers.like_kafka
         stored = None if self.is_new else self.recorded.options
-        given = dict(self.config or {}) if self.config or self.reader != "up" else None
-        self.config = self.content.broker_configs(self.name, given, stored)
+        configs = dict(self.config or {}) if self.config or self.reader != "up" else None
+        self.config = self.content.broker_configs(self.name, configs, stored)
         if project.users and not self.expected().security.mechanisms and self.auth is None:
             self.auth = "scram"
         if project.acls and self.acls is None:

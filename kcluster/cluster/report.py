@@ -52,17 +52,17 @@ def report_lines(cluster: RunningCluster, since_ns: int, copies: Path | None) ->
 def _state(status: ClusterSnapshot) -> Iterator[str]:
     """Yield lines about the problems, faults, processes and partitions, without internal topics."""
     yield from status.problems or ["the cluster has no problem"]
-    yield from (f"fault {each.number}: {each.target}: {each.effect}" for each in status.faults)
+    yield from (f"fault {f.number}: {f.target}: {f.effect}" for f in status.faults)
     yield f"coordinator  {status.coordinator.state}"
     for broker in status.brokers:
         address = address_text(broker.host, broker.port)
         yield f"broker {broker.id:<5} {broker.state:<8} {address}"
-    shown = [each for each in status.partitions if not each.topic.startswith("__")]
-    for each in shown[:PARTITIONS_MAX]:
-        ends = [copy.high_watermark for copy in each.replicas if copy.broker == each.leader]
+    partitions = [p for p in status.partitions if not p.topic.startswith("__")]
+    for p in partitions[:PARTITIONS_MAX]:
+        ends = [copy.high_watermark for copy in p.replicas if copy.broker == p.leader]
         yield (
-            f"{each.topic}-{each.partition}: leader {each.leader}, in-sync replicas {each.isr},"
+            f"{p.topic}-{p.partition}: leader {p.leader}, in-sync replicas {p.isr},"
             f" end offset {ends[0] if ends else 'unknown'}"
         )
-    if len(shown) > PARTITIONS_MAX:
-        yield f"and {counted(len(shown) - PARTITIONS_MAX, 'more partition')}"
+    if len(partitions) > PARTITIONS_MAX:
+        yield f"and {counted(len(partitions) - PARTITIONS_MAX, 'more partition')}"

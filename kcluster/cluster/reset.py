@@ -86,14 +86,14 @@ def topic_exists(
     the deleted one, and has thereby created it again. So the error names the connected `clients`,
     which are listed for each broker."""
     why = f"it has {counted(partitions, 'partition')}"
-    found = sorted({client_text(client) for each in clients.values() for client in each})
-    if not found:
+    names = sorted({client_text(client) for conns in clients.values() for client in conns})
+    if not names:
         return InvalidInput(f"topic {name} exists", why)
-    others = f", and {len(found) - CLIENTS_SHOWN} others" if len(found) > CLIENTS_SHOWN else ""
+    others = f", and {len(names) - CLIENTS_SHOWN} others" if len(names) > CLIENTS_SHOWN else ""
     return InvalidInput(
         f"topic {name} exists",
         f"{why}. A client that uses a deleted topic creates it anew. Connected are"
-        f" {'; '.join(found[:CLIENTS_SHOWN])}{others}",
+        f" {'; '.join(names[:CLIENTS_SHOWN])}{others}",
         "close that client before the topic is deleted, or start the cluster with"
         " auto.create.topics.enable=false",
     )

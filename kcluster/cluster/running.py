@@ -149,14 +149,14 @@ class RunningCluster(OfOneProcess):
         """Close what was opened for the last test: the connections of other threads, and the
         producer. It knows the partitions of topics that are deleted, and later topics with their
         names may have other numbers of partitions."""
-        own = self._connections
-        own.close("producer")
+        current = self._connections
+        current.close("producer")
         for other in self._connected:
-            if other is not own:
+            if other is not current:
                 other.close()
-        self._connected = [own]
+        self._connected = [current]
         self._local = threading.local()
-        self._local.connections = own
+        self._local.connections = current
 
     # --- state ----------------------------------------------------------------------------
 

@@ -61,10 +61,10 @@ def create_acl(
 ) -> None:
     """Create an ACL for the resource in `names`, of which exactly one is not None. A name that ends
     with `*` is a prefix."""
-    given = [(kind, name) for kind, name in names.items() if name is not None]
-    if len(given) != 1:
+    named = [(kind, name) for kind, name in names.items() if name is not None]
+    if len(named) != 1:
         raise ArgumentError(f"one of {', '.join(names)} is needed")
-    [(kind, name)] = given
+    [(kind, name)] = named
     admin.create_acls([acl_for(user, operation, permission, RESOURCES[kind], name)])
 
 
@@ -89,10 +89,10 @@ def acl_for(
 
 def _operation(text: str, resource: Resource) -> Operation:
     possible = (*OPERATIONS[resource], Operation.ALL)
-    for each in possible:
-        if each.name == text.strip().upper().replace("-", "_"):
-            return each
-    names = ", ".join(each.name.lower() for each in possible)
+    for operation in possible:
+        if operation.name == text.strip().upper().replace("-", "_"):
+            return operation
+    names = ", ".join(op.name.lower() for op in possible)
     raise ArgumentError(f"{text!r} is not an operation here", f"possible are {names}")
 
 

@@ -94,15 +94,15 @@ class WaitingMethods(ClientMethods):
         named = frozenset(known)
 
         def caught_up(image: ClusterImage) -> Group | str:
-            found = next(iter(admin.describe_groups([group])), None)
-            if found is None or not found.partitions:
+            described = next(iter(admin.describe_groups([group])), None)
+            if described is None or not described.partitions:
                 return f"group {group} reads no partition"
             if missing := named - image.topics.keys():
                 return f"there is no topic {min(missing)}"
-            known.update(each.topic for each in found.partitions)
-            if found.state not in ("Stable", "Empty"):
-                return _with_reason(f"group {group} is {found.state}", found)
-            rows = {TopicPartition(each.topic, each.partition): each for each in found.partitions}
+            known.update(p.topic for p in described.partitions)
+            if described.state not in ("Stable", "Empty"):
+                return _with_reason(f"group {group} is {described.state}", described)
+            rows = {TopicPartition(p.topic, p.partition): p for p in described.partitions}
             partitions = [tp for tp in roles.partition_states(image) if tp.topic in known]
             behind, is_known = [], False
             for tp, end in sorted(admin.offsets(partitions).items()):
@@ -113,7 +113,7 @@ class WaitingMethods(ClientMethods):
                 if (
                     at == end.offset
                     or not end.offset
-                    or (found.type == SHARE and row and row.lag == 0)
+                    or (described.type == SHARE and row and row.lag == 0)
                 ):
                     continue
                 if is_known := is_known or self._has_records(tp, at or 0, end.offset):
@@ -121,7 +121,7 @@ class WaitingMethods(ClientMethods):
             return (
                 f"group {group} has lag: {first_names(behind, PARTITIONS_NAMED)}"
                 if behind
-                else found
+                else described
             )
 
         return self._wait(caught_up, timeout)

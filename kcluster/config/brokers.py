@@ -353,7 +353,7 @@ def synonyms_of(name: str) -> tuple[str, ...]:
     """Return all names of a setting, in order of precedence
     (`DynamicBrokerConfig.brokerConfigSynonyms`)."""
     for first, others in SYNONYMS.items():
-        is_one = name in others and name != "log.flush.scheduler.interval.ms"
-        if name == first or is_one:
+        is_synonym = name in others and name != "log.flush.scheduler.interval.ms"
+        if name == first or is_synonym:
             return first, *others
     return (name,)

@@ -89,21 +89,21 @@ class Definition(msgspec.Struct, frozen=True):
             self._check_places(value)
             return value
         # As in `ConfigDef.parseValue`, repeated items are dropped.
-        found = list(dict.fromkeys(items(value)))
-        if "" in found:
+        unique = list(dict.fromkeys(items(value)))
+        if "" in unique:
             raise ApiError(
                 ErrorCode.INVALID_CONFIG, f"Configuration '{self.name}' values must not be empty."
             )
-        if not found and not self.may_be_empty:
+        if not unique and not self.may_be_empty:
             known = f"[{', '.join(self.choices)}]" if self.choices else "any non-empty value"
             raise ApiError(
                 ErrorCode.INVALID_CONFIG,
                 f"Configuration '{self.name}' must not be empty. Valid values include: {known}",
             )
         if self.choices:
-            for item in found:
+            for item in unique:
                 self._choice(item)
-        return ",".join(found)
+        return ",".join(unique)
 
     def _check_places(self, value: str) -> None:
         """Check a list of replicas, like Kafka's ThrottledReplicaListValidator."""

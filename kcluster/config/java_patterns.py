@@ -78,22 +78,22 @@ def _check_repeated(group: str) -> None:
             raise ValueError("kcluster does not support repeating a group that can be empty")
 
 
-def _unquoted(found: re.Match[str]) -> str:
-    if found[1] is None:
-        return found[0]
-    return "".join(rf"\x{ord(char):02x}" if char.isascii() else char for char in found[1])
+def _unquoted(match: re.Match[str]) -> str:
+    if match[1] is None:
+        return match[0]
+    return "".join(rf"\x{ord(char):02x}" if char.isascii() else char for char in match[1])
 
 
 def _next_part(text: str, position: int) -> tuple[str, int]:
     """Translate the construct that begins at `position`. Return it with the position after it."""
-    if found := _SAME.match(text, position):
-        return found[0], found.end()
-    if found := _NAMED.match(text, position):
-        return f"(?P<{found[2]}>" if found[1] == "(?" else f"(?P={found[2]})", found.end()
-    if found := _CLASS.match(text, position):
-        return f"[{found[1]}{_members(found[2])}]", found.end()
-    if found := _PROPERTY.match(text, position):
-        return f"[{_members(found[0])}]", found.end()
+    if match := _SAME.match(text, position):
+        return match[0], match.end()
+    if match := _NAMED.match(text, position):
+        return f"(?P<{match[2]}>" if match[1] == "(?" else f"(?P={match[2]})", match.end()
+    if match := _CLASS.match(text, position):
+        return f"[{match[1]}{_members(match[2])}]", match.end()
+    if match := _PROPERTY.match(text, position):
+        return f"[{_members(match[0])}]", match.end()
     if text.startswith((r"\z", r"\Z"), position):
         return r"\Z", position + 2
     raise _unsupported(text, position)
@@ -104,17 +104,17 @@ def _members(text: str) -> str:
     members = []
     position = 0
     while position < len(text):
-        found = _MEMBER.match(text, position)
-        if found is None or (found[2] and found[2] not in _POSIX):
+        match = _MEMBER.match(text, position)
+        if match is None or (match[2] and match[2] not in _POSIX):
             raise _unsupported(text, position)
-        predefined, name, *ends = found.groups()
+        predefined, name, *ends = match.groups()
         characters = (end if len(end) > 1 else re.escape(end) for end in ends if end)
         members.append(predefined or _POSIX.get(name) or "-".join(characters))
-        position = found.end()
+        position = match.end()
     return "".join(members)
 
 
 def _unsupported(text: str, position: int) -> ValueError:
-    found = _CONSTRUCT.match(text, position)
-    assert found is not None, "the position is at the end"
-    return ValueError(f"kcluster does not support {found[0]} at this place of a pattern")
+    match = _CONSTRUCT.match(text, position)
+    assert match is not None, "the position is at the end"
+    return ValueError(f"kcluster does not support {match[0]} at this place of a pattern")

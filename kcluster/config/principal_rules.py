@@ -82,10 +82,10 @@ def parse_rules(text: str) -> Sequence[Rule]:
     position = 0
     text = text.strip(BLANKS)
     while position < len(text):
-        found = _RULE.match(text, position)
-        if found is None:
+        match = _RULE.match(text, position)
+        if match is None:
             raise ValueError(f"Invalid rule: {text[position:].strip()}")
-        default, pattern, replacement, case, _ = found.groups()
+        default, pattern, replacement, case, _ = match.groups()
         if default:
             rules.append(Rule(None))
         elif pattern is not None:
@@ -95,7 +95,7 @@ def parse_rules(text: str) -> Sequence[Rule]:
                 raise ValueError(f"Invalid mapping pattern {pattern}: {error}") from None
             _check_replacement(replacement, compiled)
             rules.append(Rule(compiled, replacement, case))
-        position = found.end()
+        position = match.end()
     return rules
 
 
@@ -104,15 +104,15 @@ def _check_replacement(replacement: str, pattern: re.Pattern[str]) -> None:
     of a missing group as text, but does that correctly only once, and only if the pattern has a
     group."""
     missing = [
-        found[0]
-        for found in re.finditer(r"\\?\$([1-9])", replacement)
-        if int(found[1]) > pattern.groups
+        match[0]
+        for match in re.finditer(r"\\?\$([1-9])", replacement)
+        if int(match[1]) > pattern.groups
     ]
-    is_escaped = [each.startswith("\\") for each in missing]
+    is_escaped = [reference.startswith("\\") for reference in missing]
     is_valid = is_escaped in ([], [False]) if pattern.groups else all(is_escaped)
     if not is_valid or any(
-        found[0] == "$" or (found[3] and found[3] not in pattern.groupindex)
-        for found in _REFERENCE.finditer(replacement)
+        match[0] == "$" or (match[3] and match[3] not in pattern.groupindex)
+        for match in _REFERENCE.finditer(replacement)
     ):
         raise ValueError(f"Invalid mapping replacement {replacement}: a $ in it names no group")
 

@@ -154,20 +154,22 @@ class Settings:
 def _from_synonyms(given: Mapping[str, str | None]) -> dict[str, str]:
     """Return the values of settings such as `log.retention.ms` that were given by another name
     only, such as `log.retention.hours`."""
-    found = {}
+    values = {}
     for first, others in SYNONYMS.items():
         for name, unit_ms in others.items():
             value = given.get(name)
             if value is not None:
-                found[first] = str(max(int(value) * unit_ms, -1))
+                values[first] = str(max(int(value) * unit_ms, -1))
                 break
-    return found
+    return values
 
 
 @functools.cache
 def _defaults_of(release: Release | None) -> dict[str, str]:
-    given = {name: each.default for name, each in definitions_of(release).brokers.items()}
-    return {name: default or "" for name, default in given.items()} | _from_synonyms(given)
+    defaults = {
+        name: definition.default for name, definition in definitions_of(release).brokers.items()
+    }
+    return {name: default or "" for name, default in defaults.items()} | _from_synonyms(defaults)
 
 
 class LogConfig(msgspec.Struct, frozen=True):

@@ -80,14 +80,16 @@ class Start(msgspec.Struct, frozen=True):
         names: dict[str, list[str]] = {}
         for name, reason in self.no_effect.items():
             names.setdefault(reason, []).append(name)
-        return [f"configs without effect: {', '.join(each)}. {why}" for why, each in names.items()]
+        return [
+            f"configs without effect: {', '.join(group)}. {why}" for why, group in names.items()
+        ]
 
 
 def read_start(given: Mapping[str, str]) -> Start:
     """Sort the settings for a start into accepted ones, those without effect, and refused ones."""
     start = Start({}, {}, [])
     # An old name comes first, so that today's name replaces its value.
-    for typed, value in sorted(given.items(), key=lambda each: kafka_name(each[0]) not in RENAMED):
+    for typed, value in sorted(given.items(), key=lambda item: kafka_name(item[0]) not in RENAMED):
         name = kafka_name(typed)
         for todays in RENAMED.get(name, (name,)):
             try:
@@ -113,7 +115,7 @@ def checked_start(given: Mapping[str, str], hint: str) -> Start:
         raise InvalidInput(f"config {first.given} is not accepted", first.why, hint)
     raise InvalidInput(
         f"{len(start.refused)} configs are not accepted",
-        "\n".join(f"{each.given}: {each.why}" for each in start.refused),
+        "\n".join(f"{refusal.given}: {refusal.why}" for refusal in start.refused),
         hint,
     )
 
@@ -177,12 +179,12 @@ def _unknown(name: str) -> str:
 def _together(options: dict[str, str]) -> list[Refusal]:
     """Return the settings that are refused because they contradict each other."""
     settings = Settings(options)
-    found = []
+    refusals = []
     for low, high in ORDERED:
         least, most = settings.int(low), settings.int(high)
         if (low in options or high in options) and least > most > 0:
             given = " ".join(f"{name}={options[name]}" for name in (low, high) if name in options)
-            found.append(
+            refusals.append(
                 Refusal(given, f"{low} must be at most {high}: {least} is more than {most}.")
             )
     try:
@@ -190,8 +192,8 @@ def _together(options: dict[str, str]) -> list[Refusal]:
     except ApiError as error:
         names = ("log.cleaner.min.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms")
         given = " ".join(f"{name}={options[name]}" for name in names if name in options)
-        found.append(Refusal(given, error.message or error.code.name))
-    return found
+        refusals.append(Refusal(given, error.message or error.code.name))
+    return refusals
 
 
 def overlaid(lower: Mapping[str, str], higher: Mapping[str, str]) -> dict[str, str]:

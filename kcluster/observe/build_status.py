@@ -64,9 +64,9 @@ class BrokerReport(msgspec.Struct, eq=False):
 
     def update(self, message: monitoring.Replicas) -> None:
         """Apply the changes that the broker has pushed to a watcher."""
-        for own in message.replicas:
-            key = (own.topic, own.partition)
-            self.replicas[key] = own
+        for replica in message.replicas:
+            key = (replica.topic, replica.partition)
+            self.replicas[key] = replica
             self.changed.add(key)
         for key in message.gone:
             self.replicas.pop(key, None)
@@ -164,7 +164,9 @@ def build_snapshot(
 
 
 def _topic_settings(image: ClusterImage) -> dict[str, dict[str, str]]:
-    return {name: own for (kind, name), own in image.configs.items() if kind == TOPIC_RESOURCE}
+    return {
+        name: configs for (kind, name), configs in image.configs.items() if kind == TOPIC_RESOURCE
+    }
 
 
 def read_image(servers: BusClient, states: list[bus.ProcessState]) -> ClusterImage | None:
@@ -205,7 +207,7 @@ def request_broker_reports(
     reports = {}
     for id, (message, _) in sorted(responses.items()):
         if isinstance(message, monitoring.Replicas):
-            replicas = {(own.topic, own.partition): own for own in message.replicas}
+            replicas = {(replica.topic, replica.partition): replica for replica in message.replicas}
             reports[id] = BrokerReport(
                 replicas, message.notices, message.counters, message.transactions
             )
@@ -269,10 +271,10 @@ class Partitions:
         if not changed and len(self.statuses) == len(self._states):
             return
         transactions = {
-            each.producer_id: each
+            transaction.producer_id: transaction
             for report in reports.values()
             if report.is_current
-            for each in report.transactions
+            for transaction in report.transactions
         }
         self._open -= changed
         for key in changed:
@@ -390,7 +392,7 @@ def _broker(
     partitions: Partitions,
 ) -> BrokerStatus:
     id = info.state.id
-    own = report.replicas.values() if report is not None else None
+    replicas = report.replicas.values() if report is not None else None
     disk_used, disk_free = _disk(info.data_dir)
     return BrokerStatus(
         id,
@@ -409,8 +411,8 @@ def _broker(
         info.last_end,
         partitions.leads.get(id, 0),
         partitions.assigned.get(id, 0),
-        None if own is None else sum([replica.size_bytes for replica in own]),
-        None if own is None else sum([len(replica.segments) for replica in own]),
+        None if replicas is None else sum([replica.size_bytes for replica in replicas]),
+        None if replicas is None else sum([len(replica.segments) for replica in replicas]),
         partitions.lags.get(id),
         report.counters if report is not None and report.is_current else None,
         None if registered is None else registered.rack,

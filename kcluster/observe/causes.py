@@ -121,11 +121,11 @@ def explain_all(
 
     def concerned(event: ClusterEvent) -> list[_PartitionHistory]:
         if event.partition < 0:
-            return [each for tp, each in partitions.items() if tp.topic == event.topic]
+            return [builder for tp, builder in partitions.items() if tp.topic == event.topic]
         tp = TopicPartition(event.topic, event.partition)
         return [partitions[tp]] if tp in partitions else []
 
-    ordered = [each for each in sort_by_time(journal) if not each.topic or each.topic in topics]
+    ordered = [event for event in sort_by_time(journal) if not event.topic or event.topic in topics]
     for event in ordered:
         if event.type == "election":
             for partition in concerned(event):
@@ -286,10 +286,10 @@ class _PartitionHistory:
 
     def _losses(self, event: ClusterEvent, first: int, end: int) -> None:
         """Report that the records from `first` up to `end` (exclusive) are no longer in any log."""
-        one = end == first + 1
-        records = f"{counted(end - first, 'record')} {'is' if one else 'are'} gone"
-        offsets = f"offset {first}" if one else f"offsets {first} to {end - 1}"
-        told = f"was told that {'it was' if one else 'they were'} written"
+        is_single = end == first + 1
+        records = f"{counted(end - first, 'record')} {'is' if is_single else 'are'} gone"
+        offsets = f"offset {first}" if is_single else f"offsets {first} to {end - 1}"
+        told = f"was told that {'it was' if is_single else 'they were'} written"
         left = self._left.get(event.process)
         if any(
             begun.source in UNSAFE_SOURCES
@@ -299,8 +299,8 @@ class _PartitionHistory:
             why = f"even a producer with acks=all may have been {told[4:]}"
         else:
             why = (
-                f"a producer with acks=1 {told}, so {'it is' if one else 'they are'} lost;"
-                f" one with acks=all was not, and sends {'it' if one else 'them'} again"
+                f"a producer with acks=1 {told}, so {'it is' if is_single else 'they are'} lost;"
+                f" one with acks=all was not, and sends {'it' if is_single else 'them'} again"
             )
         self._add(event, "lost", f"{records}, {offsets}", [why])
 

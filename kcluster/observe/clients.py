@@ -47,14 +47,14 @@ def producers(
     """The TCP connections that have sent records, also the last closed ones of each running broker.
     The keys are the broker's id, and the `number` and `first_write_ms` of the connection."""
     running = running_brokers(control.states())
-    found: dict[tuple[int, int, int], monitoring.ClientConnection] = {}
+    connections: dict[tuple[int, int, int], monitoring.ClientConnection] = {}
     for id, (response, _) in servers.ask(
         running, monitoring.DescribeConnections, PRODUCERS_MS
     ).items():
         assert isinstance(response, monitoring.Connections)
         every = response.connections + response.closed
-        found |= {(id, it.number, it.first_write_ms): it for it in every if it.writes_to}
-    return found
+        connections |= {(id, it.number, it.first_write_ms): it for it in every if it.writes_to}
+    return connections
 
 
 def client_rows(found: dict[int, list[monitoring.ClientConnection]]) -> dict[ClientRow, list[int]]:
@@ -62,17 +62,17 @@ def client_rows(found: dict[int, list[monitoring.ClientConnection]]) -> dict[Cli
     the client's connections."""
     clients: dict[ClientRow, list[tuple[int, monitoring.ClientConnection]]] = {}
     for broker, connections in found.items():
-        for each in connections:
-            library = f"{each.software} {each.software_version}".strip()
-            row = ClientRow(each.user, each.client_id, library, each.address)
-            clients.setdefault(row, []).append((broker, each))
+        for client in connections:
+            library = f"{client.software} {client.software_version}".strip()
+            row = ClientRow(client.user, client.client_id, library, client.address)
+            clients.setdefault(row, []).append((broker, client))
     rows = {}
-    for row, its in clients.items():
-        settings = sorted({word for _, each in its for word in _settings(each) if word})
-        reads = ",".join(sorted({topic for _, each in its for topic in each.reads_from}))
-        writes = ",".join(sorted({topic for _, each in its for topic in each.writes_to}))
+    for row, members in clients.items():
+        settings = sorted({word for _, client in members for word in _settings(client) if word})
+        reads = ",".join(sorted({topic for _, client in members for topic in client.reads_from}))
+        writes = ",".join(sorted({topic for _, client in members for topic in client.writes_to}))
         topics = f"{reads and 'reads '}{reads} {writes and 'writes '}{writes}".strip()
-        rows[row._replace(settings=" ".join(settings), topics=topics)] = [id for id, _ in its]
+        rows[row._replace(settings=" ".join(settings), topics=topics)] = [id for id, _ in members]
     return rows
 
 

@@ -97,7 +97,7 @@ class FaultEnded(Action, frozen=True):
 
 
 CLASSES: Final[dict[str, type[Trace | Action]]] = {
-    each.__name__: each for each in (*get_args(AnyTrace), *Action.__subclasses__())
+    cls.__name__: cls for cls in (*get_args(AnyTrace), *Action.__subclasses__())
 }
 
 T = TypeVar("T", bound=Trace | Action)

@@ -55,7 +55,9 @@ class Leaderships:
         epoch = trace.leader_epoch
         if epoch <= self._epoch:
             return
-        passed = [self._elections.pop(each) for each in sorted(self._elections) if each <= epoch]
+        passed = [
+            self._elections.pop(number) for number in sorted(self._elections) if number <= epoch
+        ]
         sources = [source for source, _ in passed]
         self.found.append(
             Leadership(
@@ -65,7 +67,9 @@ class Leaderships:
                 self._leader,
                 self._epoch,
                 trace.log_end_offset,
-                next((each for each in sources if each in UNSAFE_SOURCES), (["", *sources])[-1]),
+                next(
+                    (source for source in sources if source in UNSAFE_SOURCES), (["", *sources])[-1]
+                ),
                 passed[0][1] if passed else (),
             )
         )

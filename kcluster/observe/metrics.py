@@ -166,7 +166,7 @@ def _traffic(counters: Mapping[int, Counters]) -> Iterator[Metric]:
     ):
         yield topics.counter(f"kafka_server_brokertopicmetrics_{name}", text, attrgetter(field))
     yield _request_times(counters)
-    throttled = _Subjects("broker", {(id,): own.throttled for id, own in counters.items()})
+    throttled = _Subjects("broker", {(id,): c.throttled for id, c in counters.items()})
     yield throttled.counter(
         "kcluster_throttled_requests",
         "Responses with a throttle time, because the client was above a quota",
@@ -184,8 +184,8 @@ def _request_times(counters: Mapping[int, Counters]) -> Metric:
         labels=["broker", "request"],
     )
     bounds = [*(str(bound_ms / 1000) for bound_ms in REQUEST_BOUNDS_MS), "+Inf"]
-    for id, own in counters.items():
-        for times in own.requests:
+    for id, broker in counters.items():
+        for times in broker.requests:
             name = APIS[times.api].name if times.api in APIS else str(times.api)
             buckets = list(zip(bounds, accumulate(times.buckets), strict=True))
             family.add_metric([str(id), name], buckets, times.total_us / 1e6)

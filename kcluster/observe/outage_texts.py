@@ -51,7 +51,7 @@ def subject(outage: Outage) -> str:
     name = f"broker{'s' if len(names) > 1 else ''} {with_and(names)}" if names else ""
     if COORDINATOR in ids:
         name = f"coordinator and {name}" if name else "coordinator"
-    silently = " silently" if any(each.is_silent for each in outage.victims.values()) else ""
+    silently = " silently" if any(victim.is_silent for victim in outage.victims.values()) else ""
     match begun := trace_of(outage.begun):
         case FaultSet():
             return begun.text

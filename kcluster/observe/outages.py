@@ -170,7 +170,9 @@ class Outage:
     @property
     def in_sync_ns(self) -> int:
         """When the last process was back in its last ISR; 0 if none had left one."""
-        return max((at for each in self.victims.values() for at in each.back.values()), default=0)
+        return max(
+            (at for victim in self.victims.values() for at in victim.back.values()), default=0
+        )
 
     @property
     def slowest_write(self) -> FirstWrite | None:

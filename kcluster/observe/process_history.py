@@ -134,8 +134,8 @@ class ProcessHistories:
         died = self.last(id, Died, after=self.last(id, Ready))
         if died is not None and read_as(died, Died).is_silent:
             return [f"its process had ended {ms(died, until)} earlier", self.end(id)]
-        found = self.pause(id, until, within_ms), self.faults.between(id, other, until, within_ms)
-        cause = "; ".join(filter(None, found))
+        causes = self.pause(id, until, within_ms), self.faults.between(id, other, until, within_ms)
+        cause = "; ".join(filter(None, causes))
         return [cause] if cause else []
 
     def pause(self, id: int, until: ClusterEvent, within_ms: int) -> str:

@@ -118,14 +118,14 @@ def is_about(event: ClusterEvent, group: str) -> bool:
 def explain_group(events: Sequence[ClusterEvent], group: str, clock: Clock) -> GroupHistory:
     """Build the history of a group's rebalances, with their causes. `events` are in journal
     order."""
-    own = [(event, trace_of(event)) for event in events if is_about(event, group)]
-    places = [trace.offsets_partition for _, trace in own if isinstance(trace, t.GroupSettled)]
+    traced = [(event, trace_of(event)) for event in events if is_about(event, group)]
+    places = [trace.offsets_partition for _, trace in traced if isinstance(trace, t.GroupSettled)]
     led = explain(events, TopicPartition(OFFSETS_TOPIC, places[-1]), clock) if places else None
     elections = [item for item in led.changes if item.kind == "leader"] if led else []
-    traces = {event.seq: trace for event, trace in own}
+    traces = {event.seq: trace for event, trace in traced}
     reader = _Reader([event for event in events if event.type == "topic"], clock)
     merged: Iterable[Change | ClusterEvent] = heapq.merge(
-        elections, (event for event, _ in own), key=attrgetter("at_ms")
+        elections, (event for event, _ in traced), key=attrgetter("at_ms")
     )
     for item in merged:
         if isinstance(item, Change):
@@ -134,7 +134,7 @@ def explain_group(events: Sequence[ClusterEvent], group: str, clock: Clock) -> G
             reader.apply(item, traces[item.seq])
     first = first_after_loss(events)
     begins_ms = first.at_ms if first else events[0].at_ms if events else 0
-    returned = returned_records(event for event, _ in own)
+    returned = returned_records(event for event, _ in traced)
     return GroupHistory(group, first is None, begins_ms, reader.entries, returned)
 
 
@@ -239,7 +239,7 @@ class _Reader:
             if event.topic == trace.of_topic and self._settled_ms < event.at_ms <= at_ms:
                 step = Step(event.at_ms, "topics", f"topic {event.topic}: {event.text}")
                 if step not in entry.steps:
-                    others = [each for each in entry.steps if each not in self._without_topic]
+                    others = [other for other in entry.steps if other not in self._without_topic]
                     entry.steps = sorted([step, *others], key=attrgetter("at_ms"))
 
     def _settled(self, at_ms: int, trace: t.GroupSettled) -> None:

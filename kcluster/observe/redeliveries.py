@@ -75,19 +75,22 @@ def returned_records(events: Iterable[ClusterEvent]) -> list[ReturnedRecords]:
     for event in events:
         now = trace_of(event) if event.type == TYPE else None
         if isinstance(now, t.DeadLettersWritten):
-            for _, each in recent[now.group, now.topic, now.partition]:
-                if each.is_archived and each.first_offset <= now.first_offset <= each.last_offset:
-                    each.dead_letters.extend(dead_letters([event]))
+            for _, records in recent[now.group, now.topic, now.partition]:
+                if (
+                    records.is_archived
+                    and records.first_offset <= now.first_offset <= records.last_offset
+                ):
+                    records.dead_letters.extend(dead_letters([event]))
                     break
         if not isinstance(now, t.RecordsReturned):
             continue
         earlier = recent[now.group, now.topic, now.partition]
         deliveries = [Delivery(event.at_ms, now.delivery_count, now.member, now.cause)]
-        for seq, each in earlier:
-            if each.first_offset <= now.last_offset and now.first_offset <= each.last_offset:
+        for seq, records in earlier:
+            if records.first_offset <= now.last_offset and now.first_offset <= records.last_offset:
                 # Otherwise the offsets of the group were reset, and the count has begun again.
-                if each.last.count < now.delivery_count and not each.is_archived:
-                    deliveries[:0] = each.deliveries
+                if records.last.count < now.delivery_count and not records.is_archived:
+                    deliveries[:0] = records.deliveries
                     ranges.pop(seq, None)
                 break
         ranges[event.seq] = ReturnedRecords(
@@ -95,7 +98,7 @@ def returned_records(events: Iterable[ClusterEvent]) -> list[ReturnedRecords]:
             now.delivery_limit, now.is_archived, deliveries,
         )  # fmt: skip
         earlier.appendleft((event.seq, ranges[event.seq]))
-    return sorted(ranges.values(), key=lambda each: (-each.last.count, -each.last.at_ms))
+    return sorted(ranges.values(), key=lambda records: (-records.last.count, -records.last.at_ms))
 
 
 def dead_letters(events: Iterable[ClusterEvent]) -> list[DeadLetters]:
@@ -110,16 +113,16 @@ def dead_letters(events: Iterable[ClusterEvent]) -> list[DeadLetters]:
 def returned_lines(ranges: Sequence[ReturnedRecords]) -> Iterator[tuple[int | None, str, str]]:
     """Yield (time, kind, text) for each line of output about the first SHOWN ranges. The kinds are
     those of `rebalances.TextLine`."""
-    for each in ranges[:SHOWN]:
-        what = f"{each.topic}-{each.partition} {offsets_text(each.first_offset, each.last_offset)}"
-        end = "archived" if each.is_archived else "came back"
-        count = f"after delivery {each.last.count} of {each.delivery_limit}"
-        yield each.last.at_ms, "head", printable(f"{what} in group {each.group}: {end} {count}")
-        for delivery in each.deliveries:
+    for span in ranges[:SHOWN]:
+        what = f"{span.topic}-{span.partition} {offsets_text(span.first_offset, span.last_offset)}"
+        end = "archived" if span.is_archived else "came back"
+        count = f"after delivery {span.last.count} of {span.delivery_limit}"
+        yield span.last.at_ms, "head", printable(f"{what} in group {span.group}: {end} {count}")
+        for delivery in span.deliveries:
             kind = "late" if delivery.cause == t.Returned.LOCK_EXPIRED else "step"
             text = f"delivery {delivery.count}: {return_text(delivery.cause, delivery.member)}"
             yield delivery.at_ms, kind, printable(text)
-        for letters in each.dead_letters:
+        for letters in span.dead_letters:
             kind = "late" if letters.failure else "step"
             yield letters.at_ms, kind, printable(letters_text(letters))
     if len(ranges) > SHOWN:

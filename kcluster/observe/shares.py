@@ -50,12 +50,12 @@ def newest(states: Iterable[SharePartitionState]) -> dict[str, InFlight]:
 
 
 def count(ranges: Iterable[ShareRange]) -> int:
-    return sum(each.last_offset - each.first_offset + 1 for each in ranges)
+    return sum(span.last_offset - span.first_offset + 1 for span in ranges)
 
 
 def unfinished(state: SharePartitionState) -> list[ShareRange]:
     """The ranges that are neither accepted nor archived."""
-    return [each for each in state.ranges if each.state in (ACQUIRED, AVAILABLE, ARCHIVING)]
+    return [span for span in state.ranges if span.state in (ACQUIRED, AVAILABLE, ARCHIVING)]
 
 
 def holder(held: ShareRange) -> str:
@@ -66,9 +66,9 @@ def holder(held: ShareRange) -> str:
 def repeated_text(states: Iterable[SharePartitionState]) -> str:
     """A sentence about the unfinished records that have come back most often; empty if none has."""
     candidates = [
-        (each.delivery_count - (each.state == ACQUIRED), state, each)
+        (span.delivery_count - (span.state == ACQUIRED), state, span)
         for state in states
-        for each in unfinished(state)
+        for span in unfinished(state)
     ]
     if not any(returns for returns, _, _ in candidates):
         return ""

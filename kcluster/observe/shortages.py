@@ -8,7 +8,7 @@ from kcluster.wire.bus.monitoring import Shortage
 
 
 def shortage_texts(broker: int, shortages: Iterable[Shortage]) -> list[str]:
-    return [f"broker {broker} {_text(each)}" for each in shortages]
+    return [f"broker {broker} {_text(shortage)}" for shortage in shortages]
 
 
 def _text(shortage: Shortage) -> str:

@@ -80,8 +80,8 @@ class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
     @property
     def leader_replica(self) -> ReplicaStatus:
         """The replica of the leader. Without a leader, it is one of which nothing is known."""
-        found = (replica for replica in self.replicas if replica.broker == self.leader)
-        return next(found, ReplicaStatus(NO_LEADER, "down"))
+        leaders = (replica for replica in self.replicas if replica.broker == self.leader)
+        return next(leaders, ReplicaStatus(NO_LEADER, "down"))
 
     @property
     def is_reassigning(self) -> bool:
@@ -235,6 +235,6 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
     def partition(self, topic: str, number: int | None) -> PartitionStatus | None:
         """Find a partition. Returns None when there is no such partition."""
         return next(
-            (each for each in self.partitions if (each.topic, each.partition) == (topic, number)),
+            (p for p in self.partitions if (p.topic, p.partition) == (topic, number)),
             None,
         )

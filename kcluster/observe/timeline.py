@@ -258,7 +258,7 @@ class Timeline:
                     if at >= victim.signalled:
                         victim.writes.setdefault(tp, at)
             case t.TopicDeleted():
-                partitions = set(self._epochs).union(*(each.held for each in self.victims.values()))
+                partitions = set(self._epochs).union(*(v.held for v in self.victims.values()))
                 for tp in [tp for tp in partitions if tp.topic == event.topic]:
                     self._forget(tp)
 
@@ -310,8 +310,8 @@ class Timeline:
             unled = sorted(str(tp) for victim in victims for tp, at in victim.led.items() if not at)
             return f"{stage}: no leader for {_some(unled)}"
         if stage == "elected":
-            brokers = [each for each in victims if each.id != COORDINATOR]
-            if away := [str(each.id) for each in brokers if not each.unfenced]:
+            brokers = [victim for victim in victims if victim.id != COORDINATOR]
+            if away := [str(victim.id) for victim in brokers if not victim.unfenced]:
                 return f"{stage}: broker {', '.join(away)} is not back"
             if out := sorted(str(tp) for victim in victims for tp in victim.out):
                 return f"{stage}: not in the ISR of {_some(out)}"

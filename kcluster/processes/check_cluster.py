@@ -42,8 +42,10 @@ def check_cluster(name: str) -> Iterator[Finding]:
         yield Finding(what, WRONG, f"{error.what}: {error.why}", error.hint)
         return
     if stored is None and is_data_missing(name):
-        away = data_missing(name)
-        yield Finding(what, WRONG, f"its data in {directory} is missing; {away.why}", away.hint)
+        error_info = data_missing(name)
+        yield Finding(
+            what, WRONG, f"its data in {directory} is missing; {error_info.why}", error_info.hint
+        )
     elif stored is None:
         others = [other for other, _ in list_clusters()]
         text = f"does not exist; others are {', '.join(others)}" if others else "does not exist yet"
@@ -62,14 +64,14 @@ def check_cluster(name: str) -> Iterator[Finding]:
 def _check_certificate(name: str, directory: Path, *, is_running: bool) -> Iterator[Finding]:
     """Warn about a broker certificate that is invalid or expires soon. Only a running cluster is
     checked, because a start replaces such a certificate."""
-    now = certificates.current(directory)
-    if now is None or not is_running:
+    certificate = certificates.current(directory)
+    if certificate is None or not is_running:
         return
-    if now.kind != "good":
-        text = f"brokers show {certificates.KINDS[now.kind]}"
+    if certificate.kind != "good":
+        text = f"brokers show {certificates.KINDS[certificate.kind]}"
         yield Finding("certificate", WARNING, text, f"kcluster cert good -c {name}")
-    elif not now.is_good_for([]):
-        text = f"expires on {time.strftime('%Y-%m-%d', time.localtime(now.expires_s))}"
+    elif not certificate.is_good_for([]):
+        text = f"expires on {time.strftime('%Y-%m-%d', time.localtime(certificate.expires_s))}"
         yield Finding("certificate", WARNING, text, f"kcluster cert good -c {name}")
 
 
@@ -133,7 +135,7 @@ def _check_stopped(name: str, directory: Path, stored: ClusterFile) -> Iterator[
         # The check listens on the ports for a moment, which would fail the start of a cluster that
         # has reserved them.
         with closing(KeptPorts()) as kept:
-            reserved = [own for own in ports_of(stored, broker.port) if not kept.keep(own)]
+            reserved = [port for port in ports_of(stored, broker.port) if not kept.keep(port)]
             if reserved:
                 problem: str | None = f"port {reserved[0]} is in use by another cluster"
             else:

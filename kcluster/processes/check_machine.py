@@ -142,14 +142,14 @@ def check_dependencies(wanted: list[str], *extras: str) -> Finding:
 
 def fits(version: str, bounds: str) -> bool:
     """Whether the version fulfils bounds such as ">=27,<28". Other operators are ignored."""
-    own = _numbers(version)
+    installed = _numbers(version)
     for bound in bounds.split(","):
         match = re.fullmatch(r"\s*(>=|<)\s*([0-9.]+)\s*", bound)
         if match is None:
             continue
         limit = _numbers(match[2])
-        width = max(len(own), len(limit))
-        left, right = own + [0] * (width - len(own)), limit + [0] * (width - len(limit))
+        width = max(len(installed), len(limit))
+        left, right = installed + [0] * (width - len(installed)), limit + [0] * (width - len(limit))
         if (left < right) if match[1] == ">=" else (left >= right):
             return False
     return True
@@ -179,13 +179,13 @@ def _limit(number: int) -> str:
 
 
 def check_disk(data: Path) -> Iterator[Finding]:
-    there = next(place for place in (data, *data.absolute().parents) if place.exists())
+    existing = next(place for place in (data, *data.absolute().parents) if place.exists())
     try:
-        usage = shutil.disk_usage(there)
+        usage = shutil.disk_usage(existing)
     except OSError as error:
-        yield Finding("disk", WRONG, f"{there}: {error.strerror}", "kcluster up --dir PATH")
+        yield Finding("disk", WRONG, f"{existing}: {error.strerror}", "kcluster up --dir PATH")
         return
-    text = f"{_size(usage.free)} free of {_size(usage.total)} at {there}"
+    text = f"{_size(usage.free)} free of {_size(usage.total)} at {existing}"
     hint = "delete what is not needed: kcluster ls, kcluster purge; or kcluster up --dir PATH"
     if usage.free < DISK_MIN:
         yield Finding("disk", WRONG, f"{text}: nearly full", hint)
@@ -193,8 +193,8 @@ def check_disk(data: Path) -> Iterator[Finding]:
         yield Finding("disk", WARNING, f"{text}: low", hint)
     else:
         yield Finding("disk", OK, text)
-    if not there.is_dir() or not os.access(there, os.W_OK | os.X_OK):
-        yield Finding("data", WRONG, f"{there} cannot be written to", "kcluster up --dir PATH")
+    if not existing.is_dir() or not os.access(existing, os.W_OK | os.X_OK):
+        yield Finding("data", WRONG, f"{existing} cannot be written to", "kcluster up --dir PATH")
 
 
 def check_memory() -> Iterator[Finding]:

@@ -183,8 +183,10 @@ def _marked(mark: str) -> list[psutil.Process]:
     """The running processes whose mark begins with this text."""
     import psutil  # noqa: PLC0415 - see `_each`
 
-    marks = _each(_each(psutil.pids(), psutil.Process), lambda one: (one, one.environ().get(MARK)))
-    return [process for process, own in marks if own and own.startswith(mark)]
+    marks = _each(
+        _each(psutil.pids(), psutil.Process), lambda process: (process, process.environ().get(MARK))
+    )
+    return [process for process, value in marks if value and value.startswith(mark)]
 
 
 def _signal(mark: str, targets: Collection[int], number: int) -> bool:

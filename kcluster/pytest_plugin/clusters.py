@@ -102,7 +102,7 @@ class Clusters:
         if self._existing is not None:
             if marked and not (self._existing.has_registry and _wants_only_registry(marked)):
                 wanted = ", ".join(
-                    f"{name}={value}" for each in marked for name, value in each.items()
+                    f"{name}={value}" for mark in marked for name, value in mark.items()
                 )
                 skip(f"the test needs a cluster with {wanted}")
             with turn(self._tmp_paths), self._existing.used():
@@ -247,15 +247,15 @@ def _check_configs(cluster: Cluster, wanted: Mapping[str, str]) -> None:
     """Raises UsageError unless the running cluster has these broker configs, which the ini option
     `kcluster_config` sets for all tests."""
     admin = cluster.own_admin
-    present = {each.name: each.value for each in admin.configs(str(min(admin.ids())), "broker")}
+    present = {c.name: c.value for c in admin.configs(str(min(admin.ids())), "broker")}
     options = checked_start(texts(wanted), "kcluster up -X num.partitions=3").options
     missing = [f"{name}={value}" for name, value in options.items() if present.get(name) != value]
     if missing:
-        given = " ".join(f"-X {setting}" for setting in missing)
+        flags = " ".join(f"-X {setting}" for setting in missing)
         raise UsageError(
             f"it was started without {', '.join(missing)}",
             "kcluster_config in the configuration of pytest asks for that",
-            f"kcluster run {given} -- COMMAND",
+            f"kcluster run {flags} -- COMMAND",
         )
 
 
@@ -301,7 +301,7 @@ def _marked(test: pytest.Item) -> list[Arguments]:
 
 
 def _wants_only_registry(marked: Sequence[Arguments]) -> bool:
-    return all(each == {"schema_registry": True} for each in marked)
+    return all(mark == {"schema_registry": True} for mark in marked)
 
 
 def _by_name(given: Sequence[Any], named: Mapping[str, Any]) -> Arguments:
@@ -311,8 +311,8 @@ def _by_name(given: Sequence[Any], named: Mapping[str, Any]) -> Arguments:
 def _combined(*all_: Arguments) -> Arguments:
     """Merge arguments of `Cluster`. Later ones replace earlier ones, and broker configs are merged
     by name."""
-    config = {name: value for each in all_ for name, value in (each.get("config") or {}).items()}
-    combined = {name: value for each in all_ for name, value in each.items()} | {"config": config}
+    config = {name: value for args in all_ for name, value in (args.get("config") or {}).items()}
+    combined = {name: value for args in all_ for name, value in args.items()} | {"config": config}
     if combined.get("schema_registry") is False:
         combined.pop("schemas", None)
     return combined

@@ -171,11 +171,9 @@ class ExistingKafka(Cluster):
         for topic in self.own_admin.topics(internal=True):
             id = topic.name.encode()
             image.replay(r.TopicCreated(topic.name, id))
-            for each in topic.partitions:
+            for p in topic.partitions:
                 image.replay(
-                    r.PartitionChanged(
-                        id, each.index, each.replicas, each.isr, each.leader, each.leader_epoch, 0
-                    )
+                    r.PartitionChanged(id, p.index, p.replicas, p.isr, p.leader, p.leader_epoch, 0)
                 )
         return image
 
@@ -189,9 +187,9 @@ class ExistingKafka(Cluster):
         """Delete the topics that the test has named."""
         if file is not None:
             skip("the test applies a file to the cluster")
-        if made := self._named & self.image().topics.keys():
-            self.own_admin.delete_topics(*sorted(made))
-            self._wait(lambda image: made.isdisjoint(image.topics) or "topics remain", 30)
+        if created := self._named & self.image().topics.keys():
+            self.own_admin.delete_topics(*sorted(created))
+            self._wait(lambda image: created.isdisjoint(image.topics) or "topics remain", 30)
         self._named.clear()
         self._forget()
 

@@ -100,14 +100,16 @@ class Gate:
 
     def _certified(self, connection: socket.socket) -> str:
         """Return the user that the client certificate names, in a cluster without SASL."""
-        shown = connection.getpeercert(True) if isinstance(connection, ssl.SSLSocket) else None
-        if shown is None:
+        certificate = (
+            connection.getpeercert(True) if isinstance(connection, ssl.SSLSocket) else None
+        )
+        if certificate is None:
             if self._client_auth == "required":
                 raise _unauthenticated("This registry wants a client certificate.")
             return ANONYMOUS
         try:
             rules = parse_rules(self._settings.text("ssl.principal.mapping.rules"))
-            return user_of(rules, subject_of(shown))
+            return user_of(rules, subject_of(certificate))
         except ValueError as error:
             raise _unauthenticated(f"The client certificate names no user: {error}") from None
 

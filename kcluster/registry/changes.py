@@ -53,10 +53,10 @@ class Candidate:
 def candidate(subjects: Subjects, given: Version, *, normalize: bool) -> Candidate:
     """Parse the schema of a request. Raises InvalidSchema."""
     references = []
-    for each in given.references or ():
-        latest = subjects.versions(each.subject)[-1:] if each.version == LATEST else []
-        references.append(replace(each, version=latest[0].version) if latest else each)
-    if len({each.name for each in references}) < len(set(references)):
+    for ref in given.references or ():
+        latest = subjects.versions(ref.subject)[-1:] if ref.version == LATEST else []
+        references.append(replace(ref, version=latest[0].version) if latest else ref)
+    if len({ref.name for ref in references}) < len(set(references)):
         raise InvalidSchema("two of its references have the same name")
     given = replace(given, references=tuple(references) or None)
     schema = subjects.parsed.of(given)
@@ -102,22 +102,22 @@ def find(
     """The newest of these versions that has the text of this schema. Without one, and unless
     `by_text` is set, the newest that is equivalent. So equivalent versions keep their own ids."""
     newest_first = versions[::-1]
-    for each in newest_first:
-        if each.schema in (new.text, new.sorted_text) and is_same(subjects, new, each):
-            return each
+    for stored in newest_first:
+        if stored.schema in (new.text, new.sorted_text) and is_same(subjects, new, stored):
+            return stored
     newest_first = subjects.parsed.resembling(replace(new.given, schema=new.text), newest_first)
-    equivalent = [each for each in newest_first if _is_equivalent(subjects, new, each)]
+    equivalent = [stored for stored in newest_first if _is_equivalent(subjects, new, stored)]
     # Only normalizing can give the same text to schemas that are not equivalent.
-    for each in newest_first if new.is_normalized else equivalent:
-        if is_same(subjects, new, each):
-            return each
+    for stored in newest_first if new.is_normalized else equivalent:
+        if is_same(subjects, new, stored):
+            return stored
     return equivalent[0] if equivalent and not by_text else None
 
 
 def find_verbatim(given: Version, versions: Sequence[Version]) -> Version | None:
     """Find a version by its exact text, which may be one that only another registry accepts."""
     wanted = given.schema, given.type, given.references or ()
-    same = [each for each in versions if (each.schema, each.type, each.references or ()) == wanted]
+    same = [v for v in versions if (v.schema, v.type, v.references or ()) == wanted]
     return same[-1] if same else None
 
 
@@ -129,12 +129,12 @@ def incompatibilities(subjects: Subjects, new: Candidate, earlier: Sequence[Vers
     level = subjects.config(new.given.subject).compatibility_level or ""
     if level == "NONE":
         return []
-    for each in reversed(earlier if level.endswith("_TRANSITIVE") else earlier[-1:]):
-        name = f"version {each.version}"
-        if each.type != new.given.type:
-            return [f"The new schema has the type {new.given.type}, and {name} has {each.type}."]
+    for old in reversed(earlier if level.endswith("_TRANSITIVE") else earlier[-1:]):
+        name = f"version {old.version}"
+        if old.type != new.given.type:
+            return [f"The new schema has the type {new.given.type}, and {name} has {old.type}."]
         try:
-            reasons = subjects.parsed.violations(level, new.given, each)
+            reasons = subjects.parsed.violations(level, new.given, old)
         except InvalidSchema as error:
             return [f"The stored {name} cannot be compared, because it is invalid: {error}"]
         if reasons:
@@ -150,11 +150,11 @@ def register(subjects: Subjects, given: Version, *, normalize: bool) -> tuple[li
     are no records if the subject has this schema already."""
     subject = given.subject
     versions = subjects.versions(subject, deleted=True)
-    live = [each for each in versions if not each.deleted]
+    live = [stored for stored in versions if not stored.deleted]
     fitting = [
-        each
-        for each in live
-        if given.id in (NOT_GIVEN, each.id) and given.version in (NOT_GIVEN, each.version)
+        stored
+        for stored in live
+        if given.id in (NOT_GIVEN, stored.id) and given.version in (NOT_GIVEN, stored.version)
     ]
     if existing := find_verbatim(given, fitting):
         return [], existing
@@ -181,10 +181,10 @@ def register(subjects: Subjects, given: Version, *, normalize: bool) -> tuple[li
         raise _forbidden(f"No id or version is left, because the highest is {r.NUMBER_MAX}.")
     entries = [*_saved_id(subjects, added.id), entry_of(added)]
     # The new version replaces the soft-deleted ones with its id (`KafkaSchemaRegistry.register`).
-    for each in versions:
-        is_replaced = each.deleted and each.id == added.id and each.version < added.version
-        if is_replaced and not subjects.referrers(each, deleted=True):
-            entries += subjects.tombstones("SCHEMA", subject, each.version)
+    for stored in versions:
+        is_replaced = stored.deleted and stored.id == added.id and stored.version < added.version
+        if is_replaced and not subjects.referrers(stored, deleted=True):
+            entries += subjects.tombstones("SCHEMA", subject, stored.version)
     return entries, added
 
 
@@ -192,9 +192,9 @@ def _in_any_subject(subjects: Subjects, new: Candidate) -> Version | None:
     """Find the same schema under any subject. Only the usual forms of its text are looked up,
     because other forms would need all schemas to be parsed."""
     for text in dict.fromkeys([new.text, new.sorted_text, new.given.schema]):
-        for each in subjects.with_guid(replace(new.given, schema=text).global_id()):
-            if not (each.metadata or each.rule_set) and is_same(subjects, new, each):
-                return each
+        for stored in subjects.with_guid(replace(new.given, schema=text).global_id()):
+            if not (stored.metadata or stored.rule_set) and is_same(subjects, new, stored):
+                return stored
     return None
 
 
@@ -204,11 +204,11 @@ def _ensure_follows(subjects: Subjects, new: Candidate, live: list[Version], num
         raise _forbidden(f"Subject {given.subject} is not in import mode, so it takes no id.")
     if given.version not in (NOT_GIVEN, number):
         raise InvalidSchema(f"it has the version {given.version}, but the next one is {number}")
-    for each in given.references or ():
-        target = subjects.at((each.subject, each.version))
+    for ref in given.references or ():
+        target = subjects.at((ref.subject, ref.version))
         if target is None or target.deleted:
             raise InvalidSchema(
-                f"it refers to version {each.version} of the subject '{each.subject}', which is"
+                f"it refers to version {ref.version} of the subject '{ref.subject}', which is"
                 " deleted"
             )
     if reasons := incompatibilities(subjects, new, live):
@@ -275,24 +275,24 @@ def delete_subject(
         raise RegistryError(Code.SUBJECT_NOT_SOFT_DELETED, message)
     _ensure_deletable(subjects, live or versions, permanent=permanent)
     if permanent:
-        return _removed(subjects, versions), [each.version for each in versions]
+        return _removed(subjects, versions), [v.version for v in versions]
     entry = entry_of(r.DeletedSubject(subject, versions[-1].version))
-    return [entry], [each.version for each in live]
+    return [entry], [v.version for v in live]
 
 
 def _ensure_deletable(subjects: Subjects, versions: list[Version], *, permanent: bool) -> None:
     """Raise RegistryError if the subject is read-only, or another schema refers to one of these
     versions. A soft-deleted schema is still read by its id, so its references must stay stored."""
     _ensure_writable(subjects, versions[0].subject)
-    places = {each.place for each in versions}
+    places = {version.place for version in versions}
     for version in versions:
-        for each in subjects.referrers(version, deleted=permanent):
-            if each.place not in places:
+        for referrer in subjects.referrers(version, deleted=permanent):
+            if referrer.place not in places:
                 raise RegistryError(
                     Code.STILL_REFERENCED,
                     f"One or more references exist to version {version.version} of"
-                    f" '{version.subject}', such as from version {each.version} of"
-                    f" '{each.subject}'.",
+                    f" '{version.subject}', such as from version {referrer.version} of"
+                    f" '{referrer.subject}'.",
                 )
 
 
@@ -300,8 +300,8 @@ def _removed(subjects: Subjects, versions: list[Version]) -> list[Entry]:
     """Return the tombstones that delete these versions permanently. The compatibility level and the
     mode of a subject are removed with its last stored version."""
     entries, subject = _saved_id(subjects), versions[0].subject
-    for each in versions:
-        entries += subjects.tombstones("SCHEMA", subject, each.version)
+    for version in versions:
+        entries += subjects.tombstones("SCHEMA", subject, version.version)
     if len(versions) == len(subjects.versions(subject, deleted=True)):
         entries += _without_settings(subjects, subject)
     return entries

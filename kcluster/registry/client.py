@@ -164,14 +164,14 @@ class RegistryClient:
         """No retry begins later than this after the first attempt of a request."""
         self._has_served = False
         self._random = Random()
-        given = security or ClientSecurity()
-        self._token_file = given.token_file
-        self._user = (given.user, given.password) if given.signs_in else (user, password)
+        options = security or ClientSecurity()
+        self._token_file = options.token_file
+        self._user = (options.user, options.password) if options.signs_in else (user, password)
         parts = urlsplit(self.url)
         self._path = parts.path
         self._new_connection: Callable[[], http.client.HTTPConnection] = (
             functools.partial(
-                http.client.HTTPSConnection, parts.netloc, context=access.tls_context(given)
+                http.client.HTTPSConnection, parts.netloc, context=access.tls_context(options)
             )
             if parts.scheme == "https"
             else functools.partial(http.client.HTTPConnection, parts.netloc)
@@ -187,8 +187,8 @@ class RegistryClient:
         self.close()
 
     def close(self) -> None:
-        for each in self._connections:
-            each.close()
+        for connection in self._connections:
+            connection.close()
 
     # --- subjects and schemas
 
@@ -211,8 +211,8 @@ class RegistryClient:
         except Refused:
             listed = []
         # Some registries lack this route, and others limit the length of its response.
-        found = {each.subject: each for each in sorted(listed, key=lambda each: each.version or 0)}
-        return [found.get(subject) or self.version(subject) for subject in subjects]
+        newest = {each.subject: each for each in sorted(listed, key=lambda each: each.version or 0)}
+        return [newest.get(subject) or self.version(subject) for subject in subjects]
 
     def by_id(self, id: int | str) -> Entry:
         """Fetch the schema with this id, or with this GUID if `id` is a string."""
@@ -221,8 +221,8 @@ class RegistryClient:
     def level(self, subject: str | None = None) -> str:
         """The level of compatibility of a subject: its own, or else that of the registry."""
         path = f"{subject_path(subject, 'config')}?defaultToGlobal=true"
-        found = None if subject is None else self.find(_Level, "GET", path)
-        return (found or self.ask(_Level, "GET", "/config")).level
+        config = None if subject is None else self.find(_Level, "GET", path)
+        return (config or self.ask(_Level, "GET", "/config")).level
 
     def has_own_level(self, subject: str) -> bool:
         return "compatibilityLevel" in (
@@ -260,10 +260,10 @@ class RegistryClient:
                 raise
             # The message has all reasons in one line, in a form that differs between registries.
             with contextlib.suppress(RequestFailed):
-                found = self.ask(_Reasons, "POST", f"/compatibility{path}?verbose=true", entry)
-                if found.messages:
+                reasons = self.ask(_Reasons, "POST", f"/compatibility{path}?verbose=true", entry)
+                if reasons.messages:
                     first = f"it is incompatible with {subject} at the level {self.level(subject)}"
-                    refusal.why = "\n".join(map(printable, [first, *found.messages]))[:REASON_MAX]
+                    refusal.why = "\n".join(map(printable, [first, *reasons.messages]))[:REASON_MAX]
             raise
         # Registries before Confluent's 8.0 only respond with the id.
         return self.ask(Entry, "POST", subject_path(subject), entry)
@@ -280,13 +280,13 @@ class RegistryClient:
             if len(chain) > DEPTH_MAX or count > REFERENCED_MAX or size > REFERENCED_BYTES_MAX:
                 raise InvalidSchema("the schema refers to too many other schemas")
             references = {}
-            for each in entry.references or ():
-                key = each.subject, each.version
+            for ref in entry.references or ():
+                key = ref.subject, ref.version
                 if key in chain:
-                    raise InvalidSchema(f"the references of {each.subject} form a circle")
+                    raise InvalidSchema(f"the references of {ref.subject} form a circle")
                 if key not in schemas:
                     schemas[key] = read(self.version(*key, deleted=True), (*chain, key))
-                references[each.name] = schemas[key]
+                references[ref.name] = schemas[key]
             return parse(entry.type, entry.schema, references, is_stored=True)
 
         return read(entry, ()), size

@@ -59,6 +59,6 @@ def _has_subschemas(value: dict[str, object]) -> bool:
     if value.get("type") == "object" and "properties" in value:
         return True
     groups = (value.get("properties"), value.get("definitions"))
-    inner = [each for group in groups if isinstance(group, dict) for each in group.values()]
+    inner = [child for group in groups if isinstance(group, dict) for child in group.values()]
     marks = f"{_CERTAIN} {_LIKELY}".split()
     return 2 * sum(isinstance(x, dict) and bool(x.keys() & marks) for x in inner) > len(inner)

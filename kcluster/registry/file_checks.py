@@ -20,7 +20,7 @@ class CheckedFiles(SchemaFiles):
         """The other subjects whose latest version has a type of the file with this subject, each
         with the names of these types. Those that the user may not read are left out."""
         schema = self._schema(next(f for f in self._files.values() if f.subject == subject))
-        names, found = set(schema.type_names()), {}
+        names, subjects = set(schema.type_names()), {}
         with contextlib.suppress(Refused):
             for entry in self._latest if names else ():
                 # Parsing can start a compiler, so the text is searched first.
@@ -28,8 +28,8 @@ class CheckedFiles(SchemaFiles):
                 if is_likely and entry.type is schema.type and entry.subject != subject:
                     with contextlib.suppress(InvalidSchema, Refused):
                         if same := names.intersection(self._schema(entry).type_names()):
-                            found[entry.subject or ""] = sorted(same)
-        return found
+                            subjects[entry.subject or ""] = sorted(same)
+        return subjects
 
 
 class _WithoutRegistry(SchemaFiles):
@@ -64,8 +64,8 @@ def compare(
         old = _WithoutRegistry(None, [against], subject, kind)
     else:
         old = _WithoutRegistry(None, [against], None, kind)
-    for each in (*new.notes, *old.notes):
-        note(each)
+    for text in (*new.notes, *old.notes):
+        note(text)
     for path in sorted(new._files.keys() & old._files.keys()):
         note(printable(f"both sides use {path}, so a change of this file is not compared"))
     earlier = {name: file.path for name, file in old.given.items()}
@@ -81,7 +81,7 @@ def compare(
                 f"The new schema has the type {schema.type}, and the old one has {before.type}."
             ]
         results.append(Checked(file.path, name, None, is_first, reasons))
-    if all(each.is_first or each.path.samefile(earlier[each.subject]) for each in results):
+    if all(r.is_first or r.path.samefile(earlier[r.subject]) for r in results):
         lines = [
             "no new file has the subject of a different old file",
             f"new subjects: {printable(', '.join(new.given))}",

@@ -86,12 +86,12 @@ class ParsedSchemas:
     def resembling(self, new: Version, versions: Sequence[Version]) -> list[Version]:
         """Return those of the versions that can have the same schema as `new`. This needs no
         protoc."""
-        found = [each for each in versions if each.type == new.type]
+        same_type = [v for v in versions if v.type == new.type]
         if new.type != SchemaType.PROTOBUF:
-            return found
+            return same_type
         with self._unlocked():
             wanted, unknown = self._outline(new.schema), _digest("")  # a descriptor has no outline
-            return [each for each in found if self._outline(each.schema) in (wanted, unknown)]
+            return [v for v in same_type if self._outline(v.schema) in (wanted, unknown)]
 
     def _outline(self, text: str) -> bytes:
         if (digest := self._digests.get(key := _digest(text))) is None:
@@ -101,11 +101,11 @@ class ParsedSchemas:
 
     def violations(self, level: str, new: Version, old: Version) -> list[str]:
         """The reasons why a level does not let `new` follow `old`, which has the same type."""
-        pair = [(each, self._referenced(each)) for each in (new, old)]
+        pair = [(v, self._referenced(v)) for v in (new, old)]
         with self._unlocked():
-            key = level, old.version, *(_key(each, _keys(needed)) for each, needed in pair)
+            key = level, old.version, *(_key(v, _keys(needed)) for v, needed in pair)
             if (reasons := self._reasons.get(key)) is None:
-                ours, theirs = (self._parsed(each, needed) for each, needed in pair)
+                ours, theirs = (self._parsed(v, needed) for v, needed in pair)
                 with self._comparing:
                     reasons = violations(level, ours, theirs, old.version)
                 self._reasons.put(key, reasons, ENTRY_BYTES + sum(map(len, reasons)))
@@ -125,7 +125,7 @@ class ParsedSchemas:
             key = _key(version, keys)
             if schema := self._schemas.get(key):
                 return schema
-            direct = {each.name: parsed[_place(each)] for each in version.references or ()}
+            direct = {ref.name: parsed[_place(ref)] for ref in version.references or ()}
             with self._parsers[key[0] % PARSERS_MAX]:
                 schema = self._schemas.get(key) or parse(
                     SchemaType(version.type), version.schema, direct, is_stored=True
@@ -134,21 +134,21 @@ class ParsedSchemas:
             return schema
 
         total = 0
-        for each in needed:
-            total += len(each.schema) + ENTRY_BYTES
+        for target in needed:
+            total += len(target.schema) + ENTRY_BYTES
             # The sum counts shared references twice; `total` is another upper bound.
-            below = sum(sizes[_place(one)] for one in each.references or ())
-            sizes[each.place] = min(total, len(each.schema) + ENTRY_BYTES + below)
+            below = sum(sizes[_place(ref)] for ref in target.references or ())
+            sizes[target.place] = min(total, len(target.schema) + ENTRY_BYTES + below)
             try:
-                parsed[each.place] = parse_one(each, sizes[each.place])
+                parsed[target.place] = parse_one(target, sizes[target.place])
             except InvalidSchema as error:
-                raise InvalidSchema(f"it refers to {_named(each.place)}: {error}") from None
+                raise InvalidSchema(f"it refers to {_named(target.place)}: {error}") from None
         return parse_one(root, total + len(root.schema) + ENTRY_BYTES)
 
     def keep(self, version: Version, schema: Schema) -> None:
         """Keep a schema for a version that has its canonical text, which then needs no parsing."""
         needed = self._referenced(version)
-        size = sum(len(each.schema) + ENTRY_BYTES for each in (*needed, version))
+        size = sum(len(v.schema) + ENTRY_BYTES for v in (*needed, version))
         self._schemas.put(_key(version, _keys(needed)), schema, size)
 
     def _referenced(self, root: Version) -> list[Version]:
@@ -178,7 +178,7 @@ class ParsedSchemas:
             return depth
 
         depth_below(root)
-        if sum(len(each.schema) for each in needed) > REFERENCED_BYTES_MAX:
+        if sum(len(v.schema) for v in needed) > REFERENCED_BYTES_MAX:
             raise InvalidSchema(f"its references have more than {REFERENCED_BYTES_MAX:,} bytes")
         return needed
 
@@ -187,15 +187,15 @@ def _keys(versions: list[Version]) -> dict[Place, bytes]:
     """Return the cache key of each version. In `versions`, each must come after those that it
     refers to."""
     keys: dict[Place, bytes] = {}
-    for each in versions:
-        keys[each.place] = _key(each, keys)
+    for version in versions:
+        keys[version.place] = _key(version, keys)
     return keys
 
 
 def _key(version: Version, keys: dict[Place, bytes]) -> bytes:
     """Return a hash of the type, the text and the references of a version. `keys` has the keys of
     its references."""
-    references = [(each.name, keys[_place(each)]) for each in version.references or ()]
+    references = [(ref.name, keys[_place(ref)]) for ref in version.references or ()]
     return _digest(f"{version.type!r} {references} {version.schema}")
 
 

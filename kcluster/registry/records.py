@@ -78,9 +78,9 @@ class Version(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True, ren
         if self.guid:
             return self.guid
         digest = hashlib.md5(self.schema.encode(), usedforsecurity=False)
-        for each in self.references or ():
-            number = each.version.to_bytes(4, "big", signed=True)
-            digest.update(each.name.encode() + each.subject.encode() + number)
+        for ref in self.references or ():
+            number = ref.version.to_bytes(4, "big", signed=True)
+            digest.update(ref.name.encode() + ref.subject.encode() + number)
         text = digest.hexdigest()
         return f"{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:]}"
 

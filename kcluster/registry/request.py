@@ -71,7 +71,7 @@ class Request:
     def of(cls, target: str, body: bytes, *, takes_new_fields: bool) -> Request:
         path, _, query = target.partition("?")
         try:
-            segments = [unquote(each, errors="strict") for each in path.strip("/").split("/")]
+            segments = [unquote(part, errors="strict") for part in path.strip("/").split("/")]
         except UnicodeDecodeError:
             raise RegistryError(HTTPStatus.BAD_REQUEST, "The path is not UTF-8.") from None
         if segments[0] == "contexts" and len(segments) > 1:
@@ -153,8 +153,8 @@ class Request:
             id=body.id or NOT_GIVEN,
             schema_type=None if kind == "AVRO" else kind,
             references=tuple(
-                Reference(each.name, _without_context(each.subject), each.version)
-                for each in body.references or ()
+                Reference(ref.name, _without_context(ref.subject), ref.version)
+                for ref in body.references or ()
             ),
             schema=body.schema,
             deleted=False,

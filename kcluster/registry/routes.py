@@ -94,7 +94,7 @@ def route_of(method: str, request: Request) -> Route:
 
 def _route(method: str, needs: Needs, *patterns: str) -> Callable[[Handler], Handler]:
     def add(handler: Handler) -> Handler:
-        _ROUTES.extend(Route(method, each[1:].split("/"), needs, handler) for each in patterns)
+        _ROUTES.extend(Route(method, path[1:].split("/"), needs, handler) for path in patterns)
         return handler
 
     return add
@@ -125,8 +125,8 @@ def _schema_fields(subjects: Subjects, request: Request, version: Version) -> di
         "metadata": version.metadata,
         "ruleSet": version.rule_set,
     }
-    given = {name: value for name, value in fields.items() if value}
-    return given | {"schema": _text(subjects, request, version)}
+    present = {name: value for name, value in fields.items() if value}
+    return present | {"schema": _text(subjects, request, version)}
 
 
 def _version_fields(subjects: Subjects, request: Request, version: Version) -> dict[str, Any]:
@@ -166,13 +166,13 @@ def _schema_by_guid(subjects: Subjects, request: Request) -> object:
 @_route("GET", Needs.CURRENT, "/schemas/ids/{id}/versions")
 def _versions_of_id(subjects: Subjects, request: Request) -> object:
     users = subjects.users_of(_with_id(subjects, request).id, deleted=request.flag("deleted"))
-    return request.page([{"subject": each.subject, "version": each.version} for each in users])
+    return request.page([{"subject": v.subject, "version": v.version} for v in users])
 
 
 @_route("GET", Needs.CURRENT, "/schemas/ids/{id}/subjects")
 def _subjects_of_id(subjects: Subjects, request: Request) -> object:
     users = subjects.users_of(_with_id(subjects, request).id, deleted=request.flag("deleted"))
-    return request.page(sorted({each.subject for each in users}))
+    return request.page(sorted({v.subject for v in users}))
 
 
 @_route("GET", Needs.CURRENT, "/schemas")
@@ -180,12 +180,12 @@ def _schemas(subjects: Subjects, request: Request) -> object:
     deleted, prefix = request.flag("deleted"), request.prefix
     first = -1 if request.flag("latestOnly") else 0
     versions = [
-        each
+        v
         for name in subjects.names(deleted=deleted)
         if name.startswith(prefix)
-        for each in subjects.versions(name, deleted=deleted)[first:]
+        for v in subjects.versions(name, deleted=deleted)[first:]
     ]
-    return [_version_fields(subjects, request, each) for each in request.page(versions)]
+    return [_version_fields(subjects, request, v) for v in request.page(versions)]
 
 
 # --- subjects ---------------------------------------------------------------------------------
@@ -212,7 +212,7 @@ def _subjects(subjects: Subjects, request: Request) -> object:
 def _versions(subjects: Subjects, request: Request) -> object:
     only_deleted = request.flag("deletedOnly")
     versions = subjects.existing(request.subject, deleted=only_deleted or request.flag("deleted"))
-    return request.page([each.version for each in versions if each.deleted or not only_deleted])
+    return request.page([v.version for v in versions if v.deleted or not only_deleted])
 
 
 @_route("GET", Needs.KNOWN, "/subjects/{subject}/versions/{version}")
@@ -228,7 +228,7 @@ def _text_of_version(subjects: Subjects, request: Request) -> object:
 @_route("GET", Needs.CURRENT, "/subjects/{subject}/versions/{version}/referencedby")
 def _referrers(subjects: Subjects, request: Request) -> object:
     version = subjects.version(request.subject, request.version, deleted=request.version != LATEST)
-    return request.page(sorted({each.id for each in subjects.referrers(version)}))
+    return request.page(sorted({v.id for v in subjects.referrers(version)}))
 
 
 @_route("POST", Needs.CURRENT, "/subjects/{subject}")
@@ -305,8 +305,8 @@ def _config(subjects: Subjects, request: Request) -> object:
 def _set_config(subjects: Subjects, request: Request) -> object:
     wanted = request.config()
     fields = {"compatibility": wanted.compatibility_level, "normalize": wanted.normalize}
-    given = {name: value for name, value in fields.items() if value is not None}
-    return Decision(changes.set_config(subjects, wanted), given)
+    present = {name: value for name, value in fields.items() if value is not None}
+    return Decision(changes.set_config(subjects, wanted), present)
 
 
 @_route("DELETE", Needs.WRITE, *_CONFIG)

@@ -123,11 +123,13 @@ class SchemaFiles:
                 if not place.files:
                     why = f"the names of such files end with {', '.join(ENDINGS)}"
                     raise InvalidInput(f"{path} has no files with schemas", why)
-                for each in place.files:
-                    if kind in (None, SchemaType.JSON) and _has_data(each, _is_of_topic(each.stem)):
-                        data.append(each)
+                for child in place.files:
+                    if kind in (None, SchemaType.JSON) and _has_data(
+                        child, _is_of_topic(child.stem)
+                    ):
+                        data.append(child)
                     else:
-                        self._load(each, place, ())
+                        self._load(child, place, ())
             elif kind is None and _has_data(path, expects_schema=True):
                 raise InvalidInput(f"{path} is not a schema", _WHY_DATA)
             else:
@@ -136,10 +138,10 @@ class SchemaFiles:
         if data and not self._files:
             what = f"{data[0]} is not a schema, and no other file is one"
             raise InvalidInput(what, _WHY_DATA)
-        unused = [each for each in data if _absolute(each) not in self._files]
-        self.notes = [printable(f"{each} is left out: it is no schema") for each in unused]
+        unused = [child for child in data if _absolute(child) not in self._files]
+        self.notes = [printable(f"{child} is left out: it is no schema") for child in unused]
         """The command prints these sentences, although they report no error."""
-        self.notes += [printable(each) for place in places.values() for each in place.notes]
+        self.notes += [printable(note) for place in places.values() for note in place.notes]
         roots = {*map(_absolute, paths)}
         self.given = {
             file.subject: file
@@ -162,13 +164,13 @@ class SchemaFiles:
     def _add_import_paths(self) -> None:
         """Give each Protobuf file its import paths as further subjects. A file that nothing here
         imports gets its path in the directory, for other schemas."""
-        protos = [each for each in self._files.values() if each.type is SchemaType.PROTOBUF]
+        protos = [file for file in self._files.values() if file.type is SchemaType.PROTOBUF]
         targets: dict[str, set[_File]] = {}
         for name, target in (pair for file in protos for pair in file.references.items()):
             if isinstance(target, _File):
                 targets.setdefault(name, set()).add(target)
         unused = set(protos).difference(*targets.values())
-        for place in (each for each in self._places if each.is_recursive):
+        for place in (p for p in self._places if p.is_recursive):
             for path in place.files:
                 file = self._files.get(_absolute(path))
                 if file in unused and not _is_of_topic(file.subject):
@@ -194,7 +196,7 @@ class SchemaFiles:
         if stored := self._latest_of(file.subject):
             is_other = _PACKAGE.findall(stored.schema)[:1] != _PACKAGE.findall(file.text)[:1]
         else:
-            is_other = any(self._latest_of(each.subject) for each in imported)
+            is_other = any(self._latest_of(copy.subject) for copy in imported)
         return imported if is_other else [file, *imported]
 
     def _latest_of(self, subject: str) -> Entry | None:
@@ -202,11 +204,11 @@ class SchemaFiles:
 
     def schemas(self) -> dict[str, Schema]:
         """The parsed schema of each subject."""
-        found = {}
+        schemas = {}
         for file in self._files.values():
             with _about(file.path):
-                found[file.subject] = self._schema(file)
-        return found
+                schemas[file.subject] = self._schema(file)
+        return schemas
 
     def register(self) -> Iterator[Registered]:
         """Register all files, and yield one result for each subject of each file."""
@@ -229,7 +231,7 @@ class SchemaFiles:
             with _about(file.path):
                 checked, *more = map(self._check, self._with_each_subject(file))
             yield checked
-            yield from (each for each in more if each.incompatibilities)
+            yield from (result for result in more if result.incompatibilities)
 
     def _look_up(self, file: _File) -> Entry | None:
         """Return the version in the registry that equals the file, or None.
@@ -242,8 +244,8 @@ class SchemaFiles:
         entries = [_entry(file)]
         if file.imported and not is_used:
             entries.append(_entry(file, by_import_path=False))
-        found = (self._client.look_up(file.subject, x) for x in dict.fromkeys(entries) if x)
-        return next(filter(None, found), None)
+        matches = (self._client.look_up(file.subject, x) for x in dict.fromkeys(entries) if x)
+        return next(filter(None, matches), None)
 
     def _check(self, file: _File) -> Checked:
         client, path, entry = self._client, subject_path(file.subject), _entry(file)
@@ -280,7 +282,7 @@ class SchemaFiles:
         if isinstance(source, Entry):
             return self._client.parsed(source)[0]
         if source.schema is None:
-            references = {name: self._schema(each) for name, each in source.references.items()}
+            references = {name: self._schema(target) for name, target in source.references.items()}
             source.schema = parse(source.type, source.text, references)
         return source.schema
 
@@ -292,7 +294,7 @@ class SchemaFiles:
         if real in self._files:
             return self._files[real]
         if real in chain:
-            names = " -> ".join(each.name for each in (*chain[chain.index(real) :], real))
+            names = " -> ".join(link.name for link in (*chain[chain.index(real) :], real))
             raise UsageError(f"{path} refers to itself in a circle", names)
         if len(chain) > DEPTH_MAX:
             why = f"a chain of references can have {DEPTH_MAX} files"
@@ -382,22 +384,22 @@ class _Place:
     @cached_property
     def files(self) -> list[Path]:
         """The files with schemas, without hidden ones."""
-        found: list[Path] = []
+        files: list[Path] = []
         for directory, below, names in os.walk(self.root, onerror=_unreadable):
-            below[:] = sorted(each for each in below if self.is_recursive and each[0] != ".")
-            links = filter(os.path.islink, (Path(directory, each) for each in below))
-            self.notes += [f"{each} is left out: it is a link to a directory" for each in links]
+            below[:] = sorted(name for name in below if self.is_recursive and name[0] != ".")
+            links = filter(os.path.islink, (Path(directory, name) for name in below))
+            self.notes += [f"{link} is left out: it is a link to a directory" for link in links]
             paths = [Path(directory, name) for name in sorted(names) if name[0] != "."]
             others = (path for path in paths if path.suffix.lower() in OTHER_ENDINGS)
-            self.notes += [f"{each} is left out because of its ending" for each in others]
-            found += [path for path in paths if path.suffix.lower() in ENDINGS]
-            if len(found) > FILES_MAX:
+            self.notes += [f"{path} is left out because of its ending" for path in others]
+            files += [path for path in paths if path.suffix.lower() in ENDINGS]
+            if len(files) > FILES_MAX:
                 raise UsageError(f"{self.root} has more than {FILES_MAX:,} files with schemas")
-        return found
+        return files
 
     @cached_property
     def _by_name(self) -> dict[tuple[SchemaType, str], Path]:
-        found: dict[tuple[SchemaType, str], Path] = {}
+        single: dict[tuple[SchemaType, str], Path] = {}
         listed: dict[tuple[SchemaType, str], Path] = {}
         for path in filter(os.path.isfile, self.files):
             with contextlib.suppress(UsageError):  # the file may have nothing to do with ours
@@ -405,8 +407,8 @@ class _Place:
                 names = _own_names(kind, _read(path))
                 for name in names:
                     # A file of its own counts before a list that repeats the type.
-                    (found if len(names) == 1 else listed).setdefault((kind, name), path)
-        return listed | found
+                    (single if len(names) == 1 else listed).setdefault((kind, name), path)
+        return listed | single
 
     def subject_of(self, path: Path) -> str:
         """Return the subject of a file. Files in different directories often have the same name, so
@@ -442,11 +444,11 @@ def _absolute(path: Path) -> Path:
 def _entry(file: _File, *, by_import_path: bool = True) -> Entry | None:
     """The file as a request has it. None if one of its references is not in the registry."""
     references = []
-    for name, each in file.references.items():
-        if isinstance(each, _File):
-            stored = (each.imported.get(name, each) if by_import_path else each).stored
+    for name, target in file.references.items():
+        if isinstance(target, _File):
+            stored = (target.imported.get(name, target) if by_import_path else target).stored
         else:
-            stored = each
+            stored = target
         if stored is None:
             return None
         references.append(Reference(name, stored.subject or "", stored.version or 0))
@@ -459,7 +461,7 @@ def _own_names(kind: SchemaType, text: str) -> list[str]:
         if kind is SchemaType.AVRO:
             root = Parser(text, {}).root
             types = root.inner if root.kind == "union" else [root]
-            return [each.name for each in types if each.name and each.kind]
+            return [node.name for node in types if node.name and node.kind]
         match json.loads(text, strict=False):
             case {"$id": str(id)} | {"$schema": _, "id": str(id)}:  # Draft 4 has `id`.
                 return [id.rstrip("#")]

@@ -41,8 +41,8 @@ class Decoder:
         return (self._json(consumed, is_key=False) or consumed.record.value or b"") + b"\n"
 
     def json_line(self, consumed: ConsumerRecord) -> bytes:
-        found = {part: self._json(consumed, is_key=part == "key") for part in ("key", "value")}
-        return json_line(consumed, {part: text for part, text in found.items() if text})
+        texts = {part: self._json(consumed, is_key=part == "key") for part in ("key", "value")}
+        return json_line(consumed, {part: text for part, text in texts.items() if text})
 
     def _json(self, consumed: ConsumerRecord, *, is_key: bool) -> bytes | None:
         record = consumed.record
@@ -167,7 +167,7 @@ class Encoder:
         encoded = self._encoded(content, f"the {self._part} of line {record.number}")
         # Deserializers would prefer the schema in this header.
         stale = values.KEY_HEADER if is_key else values.VALUE_HEADER
-        record = record._replace(headers=[each for each in record.headers if each[0] != stale])
+        record = record._replace(headers=[h for h in record.headers if h[0] != stale])
         return record._replace(key=encoded) if is_key else record._replace(value=encoded)
 
     def _encoded(self, content: bytes, place: str) -> bytes:

@@ -278,10 +278,10 @@ class _Connection(http.server.BaseHTTPRequestHandler):
             yield from self._exactly(int(length))
             return
         while True:
-            found = re.fullmatch(rb"([0-9a-fA-F]{1,15})\s*(;.*)?\r?\n", self.rfile.readline(1024))
-            if coding != "chunked" or found is None:
+            match = re.fullmatch(rb"([0-9a-fA-F]{1,15})\s*(;.*)?\r?\n", self.rfile.readline(1024))
+            if coding != "chunked" or match is None:
                 raise RegistryError(HTTPStatus.BAD_REQUEST, "The body is not in valid chunks.")
-            if not (size := int(found[1], 16)):
+            if not (size := int(match[1], 16)):
                 break
             yield from self._exactly(size)
             self.rfile.readline(2)

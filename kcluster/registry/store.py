@@ -140,8 +140,8 @@ class Store:
         if offset is None:
             return False
         self._catch_up(deadline)
-        found = self._read_back or {}
-        return all(found.get(offset + index) == each for index, each in enumerate(entries))
+        stored = self._read_back or {}
+        return all(stored.get(offset + index) == entry for index, entry in enumerate(entries))
 
     def _catch_up(self, deadline: Deadline) -> None:
         with _holding(self._reading, deadline):
@@ -158,11 +158,11 @@ class Store:
             read_back = self._read_back
             if read.starts_again:
                 self._subjects, self._is_whole = Subjects(self._unlocked), False
-            for each in read.records:
-                if why := self._subjects.replay(each.offset, each.key, each.value):
-                    damage.append(f"the record at offset {each.offset}: {why}")
+            for record in read.records:
+                if why := self._subjects.replay(record.offset, record.key, record.value):
+                    damage.append(f"the record at offset {record.offset}: {why}")
                 if read_back is not None:
-                    read_back[each.offset] = Entry(each.key or b"", each.value)
+                    read_back[record.offset] = Entry(record.key or b"", record.value)
             self._position = read.position
             self._is_whole |= read.is_at_end
         for what in damage:

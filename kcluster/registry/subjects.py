@@ -83,9 +83,9 @@ class Subjects:
                     self._put(version)
             case "DELETE_SUBJECT" if value:
                 deleted = decode(value, type=r.DeletedSubject)
-                for each in self.versions(deleted.subject):
-                    if each.version <= deleted.version:
-                        self._put(msgspec.structs.replace(each, deleted=True))
+                for old in self.versions(deleted.subject):
+                    if old.version <= deleted.version:
+                        self._put(msgspec.structs.replace(old, deleted=True))
                 return
             case "CONFIG" if value:
                 config = decode(value, type=Config)
@@ -128,8 +128,8 @@ class Subjects:
             self._remove(new.place)
             self._by_id.setdefault(new.id, {})[new.place] = None
             self._by_guid.setdefault(new.global_id(), {})[new.place] = None
-            for each in new.references or ():
-                self._referrers.setdefault((each.subject, each.version), {})[new.place] = None
+            for ref in new.references or ():
+                self._referrers.setdefault((ref.subject, ref.version), {})[new.place] = None
         self._subjects.setdefault(new.subject, {})[new.version] = new
         self.highest_id = max(self.highest_id, new.id)
 
@@ -140,8 +140,8 @@ class Subjects:
         _discard(self._subjects, old.subject, old.version)
         _discard(self._by_id, old.id, place)
         _discard(self._by_guid, old.global_id(), place)
-        for each in old.references or ():
-            _discard(self._referrers, (each.subject, each.version), place)
+        for ref in old.references or ():
+            _discard(self._referrers, (ref.subject, ref.version), place)
 
     # --- queries
 
@@ -150,26 +150,28 @@ class Subjects:
         return sorted(
             name
             for name, versions in self._subjects.items()
-            if deleted or not all(each.deleted for each in versions.values())
+            if deleted or not all(v.deleted for v in versions.values())
         )
 
     def versions(self, subject: str, *, deleted: bool = False) -> list[Version]:
         """The versions of a subject, oldest first. `deleted` includes the soft-deleted ones."""
-        found = self._subjects.get(subject, {})
-        return [found[number] for number in sorted(found) if deleted or not found[number].deleted]
+        stored = self._subjects.get(subject, {})
+        return [
+            stored[number] for number in sorted(stored) if deleted or not stored[number].deleted
+        ]
 
     def existing(self, subject: str, *, deleted: bool = False) -> list[Version]:
         """Return the same as `versions`, but raise RegistryError if there is no version."""
-        if found := self.versions(subject, deleted=deleted):
-            return found
+        if versions := self.versions(subject, deleted=deleted):
+            return versions
         raise RegistryError(Code.NO_SUBJECT, f"Subject '{subject}' not found.")
 
     def version(self, subject: str, number: int, *, deleted: bool = False) -> Version:
         """Return a version of a subject, or the newest for LATEST. Raises RegistryError if the
         subject or this version does not exist."""
-        found = self.at((subject, number))
-        if found is not None and (deleted or not found.deleted):
-            return found
+        stored = self.at((subject, number))
+        if stored is not None and (deleted or not stored.deleted):
+            return stored
         versions = self.existing(subject, deleted=deleted)
         if number == LATEST:
             return versions[-1]
@@ -193,8 +195,8 @@ class Subjects:
         return self._all_at(self._referrers.get(version.place, ()), deleted)
 
     def _all_at(self, places: Iterable[Place], deleted: bool) -> list[Version]:
-        found = (self._subjects[subject][number] for subject, number in sorted(places))
-        return [each for each in found if deleted or not each.deleted]
+        versions = (self._subjects[subject][number] for subject, number in sorted(places))
+        return [v for v in versions if deleted or not v.deleted]
 
     def config(self, subject: str | None) -> Config:
         """The settings that apply to a subject: its own, else those of the registry."""

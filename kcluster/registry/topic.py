@@ -139,7 +139,7 @@ def create() -> Operation[None]:
 def ensure_compacted() -> Operation[None]:
     """Set the topic's cleanup policy to compact. A client may have created the topic by naming it,
     and retention would then delete schemas."""
-    configs = {each.name: each.value for each in (yield from ops.configs(TOPIC))}
+    configs = {c.name: c.value for c in (yield from ops.configs(TOPIC))}
     if configs.get("cleanup.policy") != "compact":
         yield from ops.alter_configs(TOPIC, {"cleanup.policy": "compact"})
 

@@ -228,7 +228,7 @@ class Changes:
 
     def limit(self, client: SimClient, clients: Callable[[], list[str]]) -> Task:
         """Change quotas again and again, and remove all of them at the end."""
-        given: dict[tuple[Entity, str], None] = {}
+        changed: dict[tuple[Entity, str], None] = {}
         while not client.is_stopped:
             yield Sleep(self.random.randint(100, 3000))
             some_client = self.random.choice(clients())
@@ -239,10 +239,10 @@ class Changes:
             ])  # fmt: skip
             key = self.random.choice(list(QUOTAS))
             value: float | None = self.random.choice([*QUOTAS[key], None])
-            given[entity, key] = None
+            changed[entity, key] = None
             client.cluster.note(f"{entity}: {key}={value}")
             yield from alter_quota(client, entity, key, value)
-        for entity, key in given:
+        for entity, key in changed:
             yield from alter_quota(client, entity, key, None)
 
     def advance(self, client: SimClient) -> Task:

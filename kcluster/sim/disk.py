@@ -146,8 +146,8 @@ class SimDisk:
                     if name in self.durable:
                         self.deleted.add(name)
             case Sync(path, _, beside):
-                for each in [beside, path] if beside else [path]:
-                    syncing = self.begin_sync(each)
+                for synced_path in [beside, path] if beside else [path]:
+                    syncing = self.begin_sync(synced_path)
                     if isinstance(syncing, int):
                         return syncing
                     self.end_sync(syncing)

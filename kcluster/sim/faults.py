@@ -151,9 +151,9 @@ class Faults:
         self._start_later(back_ms, id)
 
     def do_kill_pair(self, random: Random, id: int, back_ms: int) -> None:
-        for each in random.sample([COORDINATOR, *self.cluster.broker_ids], 2):
-            self.cluster.kill(each)
-            self._start_later(random.randint(1, back_ms), each)
+        for victim in random.sample([COORDINATOR, *self.cluster.broker_ids], 2):
+            self.cluster.kill(victim)
+            self._start_later(random.randint(1, back_ms), victim)
 
     def do_coordinator(self, random: Random, id: int, back_ms: int) -> None:
         """Kill the controller or cut its power, and restart it later."""
@@ -162,8 +162,8 @@ class Faults:
         self._start_later(back_ms, COORDINATOR)
 
     def do_kill_compactor(self, random: Random, id: int, back_ms: int) -> None:
-        for each in self.cluster.broker_ids:
-            self.cluster.compactors.kill(each)
+        for broker in self.cluster.broker_ids:
+            self.cluster.compactors.kill(broker)
 
     def do_pause(self, random: Random, id: int, back_ms: int) -> None:
         id = self._any(random, id)
@@ -199,13 +199,13 @@ class Faults:
         self._cut_for([(source, target)], back_ms)
 
     def do_isolate(self, random: Random, id: int, back_ms: int) -> None:
-        others = [each for each in self.cluster.processes if each != id]
+        others = [other for other in self.cluster.processes if other != id]
         self._cut_between([id], others, back_ms)
 
     def do_split(self, random: Random, id: int, back_ms: int) -> None:
         everybody = list(self.cluster.processes)
         side = random.sample(everybody, random.randint(2, len(everybody) - 2))
-        self._cut_between(side, [each for each in everybody if each not in side], back_ms)
+        self._cut_between(side, [other for other in everybody if other not in side], back_ms)
 
     def _cut_between(self, one: Sequence[int], other: Sequence[int], back_ms: int) -> None:
         pairs = [(source, target) for source in one for target in other]
@@ -286,9 +286,9 @@ class Faults:
         if self.anyone_loses_power and random.random() < 0.5:
             # With flush.messages=1, the whole machine may have a power failure.
             dark = [COORDINATOR, *self.cluster.broker_ids]
-        for each in dark:
-            self.cluster.lose_power(each)
-            self._start_later(back_ms, each)
+        for victim in dark:
+            self.cluster.lose_power(victim)
+            self._start_later(back_ms, victim)
 
     # --- the end --------------------------------------------------------------------------
 

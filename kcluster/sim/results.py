@@ -196,7 +196,7 @@ def summarize(
     reached = Counter(dict.fromkeys(RARE_STATES, 0))
     failures = []
     steps = simulated_ms = done = 0
-    for outcome in sorted(outcomes, key=lambda each: each.seed):
+    for outcome in sorted(outcomes, key=lambda outcome: outcome.seed):
         if outcome.seed not in seeds:
             continue
         done += 1

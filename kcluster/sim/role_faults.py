@@ -144,12 +144,12 @@ class RoleFaults(msgspec.Struct, eq=False):
         groups, whose states they create and reset."""
         leaders, has_shares = self._leaders(), self._has(SHARE_STATE_TOPIC)
         led = sorted(leaders)
-        shown = [
+        eligible = [
             tp
             for tp in led
             if tp.topic != OFFSETS_TOPIC or (has_shares and self._end(tp, leaders[tp][1]))
         ]
-        return random.choice(shown or led) if led else None
+        return random.choice(eligible or led) if led else None
 
     def _has(self, topic: str) -> bool:
         return any(tp.topic == topic for tp in self._leaders())
@@ -162,7 +162,7 @@ class RoleFaults(msgspec.Struct, eq=False):
         replica = self.cluster.processes[leader].replica(tp)
         if replica is None or replica.leader is None:
             return []
-        return [each for each in replica.leader.replicas if each != leader]
+        return [broker for broker in replica.leader.replicas if broker != leader]
 
     def _end(self, tp: TopicPartition, broker: int) -> int:
         """The end of a broker's log; 0 when the broker does not run."""
@@ -200,7 +200,7 @@ class RoleFaults(msgspec.Struct, eq=False):
     def _message_kind(self, random: Random, id: int, back_ms: int, *, is_lost: bool) -> None:
         kinds = KINDS_OF_MESSAGES + BETWEEN_BROKERS * self._has(TRANSACTIONS_TOPIC)
         kind = random.choice(kinds + OF_SHARES * self._has(SHARE_STATE_TOPIC))
-        other = random.choice([each for each in self.cluster.processes if each != id])
+        other = random.choice([peer for peer in self.cluster.processes if peer != id])
         source, target = random.choice([(id, other), (other, id), (id, None), (None, id)])
         late_us = None if is_lost else (1000, random.choice([50_000, 500_000, 2_000_000]))
         loss = self._lose((kind,), source, target, late_us)
@@ -259,7 +259,7 @@ class RoleFaults(msgspec.Struct, eq=False):
                 who = followers[:1]
                 if random.random() < 0.3:
                     who = random.sample(followers, random.randint(1, len(followers)))
-                losses += [self._lose(DATA, leader, each) for each in who]
+                losses += [self._lose(DATA, leader, follower) for follower in who]
             if not is_replicated:
                 yield from self._grown(tp, leader, self._end(tp, leader))
             yield random.choice([0, random.randint(0, 300)])
@@ -267,7 +267,7 @@ class RoleFaults(msgspec.Struct, eq=False):
             undo = self._depose(random.choice(ways), leader)
             if not is_replicated:
                 self._mend(losses)
-                losses += [self._lose(DATA, None, each) for each in sorted(up_to_date)]
+                losses += [self._lose(DATA, None, follower) for follower in sorted(up_to_date)]
             yield from self._deposed(tp, epoch)
             self._later(random.choice([0, random.randint(0, 1500)]), undo)
         self._mend(losses)
@@ -284,7 +284,7 @@ class RoleFaults(msgspec.Struct, eq=False):
                 break
             losses: list[Loss] = []
             if not is_replicated and number > 0:
-                losses += [self._lose(DATA, leader, each) for each in followers]
+                losses += [self._lose(DATA, leader, follower) for follower in followers]
                 yield from self._grown(tp, leader, self._end(tp, leader))
             yield random.choice([0, random.randint(0, 300)])
             undo = self._depose(random.choice(ways), leader)

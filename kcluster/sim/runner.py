@@ -158,14 +158,14 @@ class _Worker:
         trial = self.trial
         code = self._process.wait()
         how = f"was ended by {signal.Signals(-code).name}" if code < 0 else f"exited with {code}"
-        said = self._error_output()
+        stderr = self._error_output()
         self.kill()
         if not self.is_ready:
-            raise WorkerFailed(f"a worker {how} while it started\n{said}".rstrip())
+            raise WorkerFailed(f"a worker {how} while it started\n{stderr}".rstrip())
         if trial is None:
             return None
         return TrialOutcome(
-            trial.seed, failure=Failure([DIED], f"its worker {how}\n{said}".rstrip())
+            trial.seed, failure=Failure([DIED], f"its worker {how}\n{stderr}".rstrip())
         )
 
     def interrupted(self, limit_s: float) -> TrialOutcome:
@@ -177,9 +177,9 @@ class _Worker:
         with contextlib.suppress(ProcessLookupError, subprocess.TimeoutExpired):
             self._process.send_signal(signal.SIGUSR1)
             self._process.wait(TRACEBACK_S)
-        said = self._error_output()
+        stderr = self._error_output()
         self.kill()
-        message = f"not done within {limit_s:g} s; traceback of the worker:\n{said}".rstrip()
+        message = f"not done within {limit_s:g} s; traceback of the worker:\n{stderr}".rstrip()
         return TrialOutcome(self.trial.seed, failure=Failure([HUNG], message))
 
     def kill(self) -> None:

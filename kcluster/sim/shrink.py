@@ -131,10 +131,10 @@ class _Shrinking:
             done = [fault.number for fault in outcome.fault_reports]
             self._failed[key] = done if is_same else None
             self.tell(Attempt(self.runs, trial, len(kept), is_same))
-        found = self._failed[key]
-        if found is None:
+        numbers = self._failed[key]
+        if numbers is None:
             return False
-        self.fault_ms, self.kept = fault_ms, found
+        self.fault_ms, self.kept = fault_ms, numbers
         return True
 
     def _shorten(self) -> None:

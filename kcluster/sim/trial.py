@@ -251,7 +251,7 @@ def find_mutant(name: str) -> Mutant:
     """Find a mutant by its name, or by a part of it that is unique. Raises UsageError otherwise."""
     if name in ALL_MUTANTS:
         return ALL_MUTANTS[name]
-    names = [each for each in ALL_MUTANTS if name.lower() in each.lower()]
+    names = [known for known in ALL_MUTANTS if name.lower() in known.lower()]
     if len(names) == 1:
         return ALL_MUTANTS[names[0]]
     what = f"{len(names)} mutants have {name!r} in their name" if names else f"no mutant {name!r}"

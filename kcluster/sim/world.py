@@ -125,11 +125,11 @@ class SimWorld:
         if not self.is_alive:
             return
         code = 0
-        for each in begun:
-            if isinstance(each, int):
-                code = each
+        for pending in begun:
+            if isinstance(pending, int):
+                code = pending
                 break
-            self.disk.end_sync(each)
+            self.disk.end_sync(pending)
         waiting = self._syncing[sync.path]
         if waiting:
             self._start_sync(waiting.popleft())

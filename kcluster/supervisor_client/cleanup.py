@@ -96,8 +96,8 @@ def _unfinished(logs: dict[int, dict[TopicPartition, CleanedLog]], ids: Sequence
     Followers delete what their leader has deleted."""
     starts = {
         (id, tp): log.log_start_offset
-        for own in logs.values()
-        for tp, log in own.items()
+        for broker_logs in logs.values()
+        for tp, log in broker_logs.items()
         for id in log.isr
     }
     return [

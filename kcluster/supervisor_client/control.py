@@ -296,7 +296,7 @@ def _warn(processes: Iterable[bus.ProcessState]) -> None:
     """Log which processes have not responded."""
     import logging  # noqa: PLC0415 - takes 5 ms, and is rarely needed
 
-    ids = ", ".join(f"broker {each.id}" for each in processes)
+    ids = ", ".join(f"broker {process.id}" for process in processes)
     logging.getLogger("kcluster.client").warning("still waiting: %s has not responded", ids)
 
 

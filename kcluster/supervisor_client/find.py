@@ -161,7 +161,7 @@ def spare_home() -> Path | None:
     when the data home can be written, and when the directory does not exist or other users can
     write it."""
     wanted = data_home().absolute()
-    there = next(place for place in (wanted, *wanted.parents) if place.exists())
+    there = next(path for path in (wanted, *wanted.parents) if path.exists())
     if os.access(there, os.W_OK | os.X_OK):
         return None
     home = Path(SPARE_HOMES) / f"kcluster-{os.getuid()}"
@@ -176,15 +176,15 @@ def spare_home() -> Path | None:
 def locate(name: str) -> Path:
     """Return the directory of the cluster with this name, whether it exists or not. Follows the
     links that `--dir` creates."""
-    place = data_home() / check_name(name)
+    default = data_home() / check_name(name)
     spare = spare_home()
-    for link in (place, spare / name if spare is not None else None):
+    for link in (default, spare / name if spare is not None else None):
         # An OSError means that there is no link. The link of an ephemeral cluster may disappear at
         # any time.
         if link is not None:
             with contextlib.suppress(OSError):
                 return link.parent / os.readlink(link)  # noqa: PTH115
-    return place
+    return default
 
 
 def saved_file(name: str) -> Path:
@@ -296,17 +296,17 @@ def list_recorded() -> list[tuple[str, Path]]:
     deleted ephemeral clusters are removed."""
     directories = {}
     for home in (data_home(), spare_home()):
-        for place in _entries(home):
-            if not is_name(place.name):
+        for entry in _entries(home):
+            if not is_name(entry.name):
                 continue
             with contextlib.suppress(OSError):
-                directory = locate(place.name)
-                if has_cluster(directory) or is_data_missing(place.name):
-                    directories[place.name] = directory
+                directory = locate(entry.name)
+                if has_cluster(directory) or is_data_missing(entry.name):
+                    directories[entry.name] = directory
                 elif (
-                    place.is_symlink() and not place.exists() and is_ephemeral_directory(directory)
+                    entry.is_symlink() and not entry.exists() and is_ephemeral_directory(directory)
                 ):
-                    place.unlink(missing_ok=True)
+                    entry.unlink(missing_ok=True)
     return sorted(directories.items())
 
 

@@ -17,7 +17,7 @@ def checked_release(version: str | None) -> str | None:
         known = [*map(release_text, RELEASES)]
         # The hint has 3.9 for kafka_2.13-3.9.1, and the oldest release for an older one.
         near = next(
-            (each for each in known if each in version), known[0 if version < known[0] else -1]
+            (name for name in known if name in version), known[0 if version < known[0] else -1]
         )
         raise InvalidInput(
             f"{option('like_kafka')} cannot be {version!r}",

@@ -39,9 +39,9 @@ def password_file(security_dir: Path, user: str) -> Path:
     replaced, as in a URL."""
     name = "".join(
         character
-        if character in (_PLAIN_INSIDE if place else _PLAIN)
+        if character in (_PLAIN_INSIDE if index else _PLAIN)
         else "".join(f"%{byte:02X}" for byte in character.encode())
-        for place, character in enumerate(user)
+        for index, character in enumerate(user)
     )
     return security_dir / "passwords" / name
 

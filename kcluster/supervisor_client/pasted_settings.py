@@ -125,12 +125,12 @@ def go(settings: ClientSettings) -> str:
             "pool := x509.NewCertPool()",
             "pool.AppendCertsFromPEM(ca)",
         ]
-        own = ""
+        client_certificate = ""
         if settings.certificate:
             file = _text(settings.certificate)
             before += [f"certificate, err := tls.LoadX509KeyPair({file}, {file})", *GO_CHECK]
-            own = ", Certificates: []tls.Certificate{certificate}"
-        options.append(f"kgo.DialTLSConfig(&tls.Config{{RootCAs: pool{own}}}),")
+            client_certificate = ", Certificates: []tls.Certificate{certificate}"
+        options.append(f"kgo.DialTLSConfig(&tls.Config{{RootCAs: pool{client_certificate}}}),")
     if settings.mechanism == TOKENS:
         before += [f'token, err := os.ReadFile("{TOKEN_FILE}")', *GO_CHECK]
         token = "strings.TrimSpace(string(token))"

@@ -101,10 +101,10 @@ def option(name: str) -> str:
 def command(**values: object) -> str:
     """Return the command or the Python expression that starts a cluster with these `OPTIONS`.
     Values that are None are left out, and `timeout` is in seconds."""
-    given = {name: value for name, value in values.items() if value is not None}
-    reader = _reader.get() if all(OPTIONS[name].text for name in given) else "up"
+    options = {name: value for name, value in values.items() if value is not None}
+    reader = _reader.get() if all(OPTIONS[name].text for name in options) else "up"
     words = []
-    for name, value in given.items():
+    for name, value in options.items():
         if reader == "python":
             words.append(f"{name}={value}" if isinstance(value, int) else f'{name}="{value}"')
         else:

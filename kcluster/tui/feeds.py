@@ -60,11 +60,11 @@ class PageFeed(threading.Thread):
         page = self._page
         while not self._stops.is_set():
             try:
-                found = page.fetch()
+                result = page.fetch()
             except (KclusterError, OSError) as problem:
                 self._tell(functools.partial(page.failed, text_of(problem)))
             else:
-                self._tell(functools.partial(page.fetched, found))
+                self._tell(functools.partial(page.fetched, result))
             self._stops.wait(page.every_s)
         page.end_fetch()
 
@@ -87,11 +87,11 @@ def work(
 
     def act() -> None:
         try:
-            found = function()
+            result = function()
         except (KclusterError, OSError) as problem:
             do_soon(functools.partial(failed, text_of(problem)))
         else:
-            do_soon(functools.partial(then, found))
+            do_soon(functools.partial(then, result))
 
     threading.Thread(target=act, name="work", daemon=True).start()
 

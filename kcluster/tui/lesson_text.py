@@ -113,7 +113,7 @@ def step_lines(
         lines.append((("    started: the lesson goes on when it sees the effect", "focus"),))
     elif not is_ready:
         lines.append((("    the topics of this lesson are being created", "dim"),))
-    elif any(begins(each, words) for each in lesson.step.commands for words in lesson.read.own):
+    elif any(begins(line, words) for line in lesson.step.commands for words in lesson.read.own):
         lines.append((("    this counts only when x runs it, not in another terminal", "dim"),))
     return lines
 
@@ -149,8 +149,8 @@ def earlier_lines(printed: Sequence[tuple[int, str]], width: int, height: int) -
     with each line. Later steps get their room first."""
     lines: list[Line] = []
     for step in sorted({step for step, _ in printed}, reverse=True):
-        own = [line for of, line in printed if of == step]
-        if shown := output_lines(own, width, height - len(lines) - 1):
+        output = [line for of, line in printed if of == step]
+        if shown := output_lines(output, width, height - len(lines) - 1):
             lines = [((f"   Output of the commands of step {step}:", "label"),), *shown, *lines]
     return lines
 
@@ -174,12 +174,14 @@ def cluster_lines(course: Course, width: int) -> list[Line]:
     assert lesson is not None
     if snapshot is None:
         return []
-    found = [each for topic in lesson.lesson.topics for each in course.state.partitions(topic)]
-    if not found:
+    partitions = [
+        status for topic in lesson.lesson.topics for status in course.state.partitions(topic)
+    ]
+    if not partitions:
         return []
     brokers = [broker.id for broker in snapshot.brokers]
     paused = {broker.id for broker in snapshot.brokers if broker.state == "paused"}
-    name = max(9, *(width_of(_name(each)) for each in found)) + 1
+    name = max(9, *(width_of(_name(status)) for status in partitions)) + 1
     room = width - name - 11
     brokers = brokers[: max(1, room // CELL_MIN)]
     cell = min(CELL_MAX, room // len(brokers))
@@ -187,10 +189,10 @@ def cluster_lines(course: Course, width: int) -> list[Line]:
     for id in brokers:
         head.add("  ").add(left(f"BROKER {id}", cell - 2), "dim")
     lines = [head.line()]
-    for each in found[:PARTITIONS_MAX]:
-        row = Row().add(" ").add(left(_name(each), name), "bad" if each.is_offline else "")
-        row.add(right(_readable(each), 9))
-        replicas = {replica.broker: replica for replica in each.replicas}
+    for status in partitions[:PARTITIONS_MAX]:
+        row = Row().add(" ").add(left(_name(status), name), "bad" if status.is_offline else "")
+        row.add(right(_readable(status), 9))
+        replicas = {replica.broker: replica for replica in status.replicas}
         for id in brokers:
             row.add("  ").extend(_cell(replicas.get(id), cell - 2, is_paused=id in paused))
         lines.append(row.line())
@@ -220,7 +222,9 @@ def _cell(replica: ReplicaStatus | None, width: int, *, is_paused: bool) -> Line
 
 def _reads(group: Group, topics: Iterable[str]) -> bool:
     of_members = {tp.topic for member in group.members for tp in member.partitions}
-    return not of_members.union(each.topic for each in group.partitions).isdisjoint(topics)
+    return not of_members.union(partition.topic for partition in group.partitions).isdisjoint(
+        topics
+    )
 
 
 def _group(group: Group) -> Line:

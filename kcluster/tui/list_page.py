@@ -71,40 +71,38 @@ class ListPage(Page, Generic[R]):
 
     def chosen(self) -> R | None:
         """Return the row under the cursor, or None if the list is empty."""
-        found = self.found()
-        return found[self._place(found)] if found else None
+        rows = self.found()
+        return rows[self._place(rows)] if rows else None
 
     def visible_rows(self) -> list[R]:
         """The rows that were drawn last, beginning with the one under the cursor."""
-        found = self.found()
-        at = self._place(found)
-        return found[at : self._first + self.room] + found[self._first : at]
+        rows = self.found()
+        at = self._place(rows)
+        return rows[at : self._first + self.room] + rows[self._first : at]
 
-    def _place(self, found: Sequence[R]) -> int:
+    def _place(self, rows: Sequence[R]) -> int:
         if self._is_at_end:
-            return len(found) - 1
-        return next(
-            (place for place, row in enumerate(found) if self.key_of(row) == self.cursor), 0
-        )
+            return len(rows) - 1
+        return next((place for place, row in enumerate(rows) if self.key_of(row) == self.cursor), 0)
 
     # --- keys -----------------------------------------------------------------------------
 
     def move(self, by: int) -> None:
-        found = self.found()
-        if found:
-            at = max(0, min(len(found) - 1, self._place(found) + by))
-            self.cursor = self.key_of(found[at])
-            self._is_at_end = self.is_tail and at == len(found) - 1
+        rows = self.found()
+        if rows:
+            at = max(0, min(len(rows) - 1, self._place(rows) + by))
+            self.cursor = self.key_of(rows[at])
+            self._is_at_end = self.is_tail and at == len(rows) - 1
 
     def click(self, x: int, y: int) -> None:
         """Select the clicked row, or open it if it is selected already."""
-        found, at = self.found(), self._first + y - self._top
-        if not self._top <= y < self._top + self.room or at >= len(found):
+        rows, at = self.found(), self._first + y - self._top
+        if not self._top <= y < self._top + self.room or at >= len(rows):
             return
-        if at == self._place(found):
+        if at == self._place(rows):
             self.enter()
         else:
-            self.move(at - self._place(found))
+            self.move(at - self._place(rows))
 
     def on_filter(self) -> None:
         def change(text: str) -> None:
@@ -126,21 +124,21 @@ class ListPage(Page, Generic[R]):
         lines: list[Line] = [] if head is None else [((("  "), ""), *head)]
         self._top = 1 + len(lines)
         self.room = max(1, height - 2 - len(lines))
-        found = self.found()
-        at = self._place(found) if found else 0
-        self._first = max(0, min(self._first, at, len(found) - self.room))
+        rows = self.found()
+        at = self._place(rows) if rows else 0
+        self._first = max(0, min(self._first, at, len(rows) - self.room))
         self._first = max(self._first, at - self.room + 1)
-        for place, row in enumerate(found[self._first : self._first + self.room], self._first):
+        for place, row in enumerate(rows[self._first : self._first + self.room], self._first):
             is_chosen = place == at
             mark = self.view.symbols.cursor if is_chosen else " "
             line = Row().extend(self.line(row, inner - 2)).line(inner - 2)
             if is_chosen:
                 line = tuple((text, style or "cursor") for text, style in line)
             lines.append(((f"{mark} ", "focus"), *line))
-        if not found:
+        if not rows:
             nothing = "nothing matches the filter" if self.filter else self.nothing
             lines.append(fit(((f"  {nothing}", "dim"),), inner))
-        title = f"{self.title()}  {self._shown(len(found))}"
+        title = f"{self.title()}  {self._shown(len(rows))}"
         if self.filter:
             title += f"  / {clean(self.filter)}"
         framed = box(title, lines, width, height, self.view.symbols, hint=self.hint, is_active=True)

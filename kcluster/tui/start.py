@@ -39,13 +39,13 @@ class Opening:
     def draw(self, picture: FirstPicture) -> None:
         """Show the Overview, unless the cluster does not respond soon."""
         try:
-            found = self._watch.found.get(timeout=FIRST_S)
+            update = self._watch.found.get(timeout=FIRST_S)
         except queue.Empty:
             return
-        if isinstance(found, str):
-            self._view.problem = found
+        if isinstance(update, str):
+            self._view.problem = update
         else:
-            self._view.update(found)
+            self._view.update(update)
             picture.show(self._view)
 
     def application(

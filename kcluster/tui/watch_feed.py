@@ -94,8 +94,8 @@ class WatchFeed(threading.Thread):
                 self._publish(problem_text(problem))
                 self._stops.wait(AGAIN_S)
 
-    def _publish(self, found: Update | str) -> None:
-        self.found.put(found)
+    def _publish(self, update: Update | str) -> None:
+        self.found.put(update)
         self.on_found()
 
 

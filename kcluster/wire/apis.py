@@ -77,8 +77,8 @@ class Api(msgspec.Struct, frozen=True):
 def _message_class(api_key: int, suffix: str) -> type[Message]:
     api = APIS[api_key]
     module = importlib.import_module(f"kcluster.wire.messages.{api.module}")
-    found: type[Message] = getattr(module, api.name + suffix)
-    return found
+    cls: type[Message] = getattr(module, api.name + suffix)
+    return cls
 
 
 def _api(

@@ -59,7 +59,7 @@ def subject_of(certificate: bytes) -> str:
 
 def _part(content: bytes) -> str:
     """Format one relative distinguished name, which usually has a single attribute."""
-    return "+".join(_attribute(each.content) for each in _elements(content))
+    return "+".join(_attribute(element.content) for element in _elements(content))
 
 
 def _attribute(content: bytes) -> str:

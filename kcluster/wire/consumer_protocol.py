@@ -89,9 +89,9 @@ def decode_subscription(data: bytes) -> Subscription:
     malformed."""
     message = _decode(ConsumerProtocolSubscription, data)
     owned = [
-        model.TopicPartition(each.topic, partition)
-        for each in message.owned_partitions
-        for partition in each.partitions
+        model.TopicPartition(entry.topic, partition)
+        for entry in message.owned_partitions
+        for partition in entry.partitions
     ]
     return Subscription(message.topics, owned, message.generation_id, message.user_data)
 
@@ -121,9 +121,9 @@ def decode_assignment(data: bytes) -> list[model.TopicPartition]:
         return []
     message = _decode(ConsumerProtocolAssignment, data)
     return [
-        model.TopicPartition(each.topic, partition)
-        for each in message.assigned_partitions
-        for partition in each.partitions
+        model.TopicPartition(entry.topic, partition)
+        for entry in message.assigned_partitions
+        for partition in entry.partitions
     ]
 
 

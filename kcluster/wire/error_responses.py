@@ -81,7 +81,7 @@ def _error_response(cls: Any, asked: Any, error: int, why: str | None, version: 
             value = error
         elif field.is_array and _has_error(field.type):
             named = _named(field.type, asked)
-            value = [_error_response(field.type, each, error, why, version) for each in named]
+            value = [_error_response(field.type, entry, error, why, version) for entry in named]
         elif name == "error_message":
             value = why
         elif name in _BESIDE_AN_ERROR:
@@ -103,18 +103,18 @@ def _named(cls: Any, asked: Any) -> list[Any]:
     if not isinstance(asked, Struct):
         return []
     lists = [field for field in fields_of(type(asked)) if field.is_array]
-    found: list[Any] = []
+    entries: list[Any] = []
     for field in lists:
         is_plain = not isinstance(field.type, type)
         if is_plain or not _names(cls) or _names(field.type) & _names(cls):
-            found += getattr(asked, field.name) or ()
+            entries += getattr(asked, field.name) or ()
     # AlterReplicaLogDirs names topics within directories, and gets a response for each topic.
-    return found or [
-        each
+    return entries or [
+        entry
         for field in lists
         for thing in getattr(asked, field.name) or ()
-        for each in _named(cls, thing)
-        if isinstance(each, Struct)
+        for entry in _named(cls, thing)
+        if isinstance(entry, Struct)
     ]
 
 
@@ -145,8 +145,8 @@ def _put(response: Struct, error: int, is_selected: IsSelected | None) -> None:
     for field in fields_of(type(response)):
         if field.is_array:
             if _has_error(field.type):
-                for each in getattr(response, field.name) or ():
-                    _put(each, error, is_selected)
+                for entry in getattr(response, field.name) or ():
+                    _put(entry, error, is_selected)
         elif is_selected is None:
             if field.name in _ERRORS:
                 setattr(response, field.name, error)
@@ -158,11 +158,11 @@ def topics_of(request: Struct) -> Iterator[Struct]:
     """All topics that a request names."""
     for field in fields_of(type(request)):
         if field.is_array and isinstance(field.type, type):
-            for each in getattr(request, field.name) or ():
+            for entry in getattr(request, field.name) or ():
                 if _is_topic(field.type):
-                    yield each
+                    yield entry
                 else:
-                    yield from topics_of(each)
+                    yield from topics_of(entry)
 
 
 def partitions_in(topic: Struct, partition: int) -> list[Any]:
@@ -247,7 +247,7 @@ def things_in(named: Struct, path: str) -> list[Any]:
     list has none."""
     name, _, inner = path.partition(".")
     things = getattr(named, name) or []
-    return [each for thing in things for each in things_in(thing, inner)] if inner else things
+    return [entry for thing in things for entry in things_in(thing, inner)] if inner else things
 
 
 def join(response: Message, more: Message) -> None:

@@ -233,17 +233,17 @@ class RealDisk:
 
     def _truncate(self, path: str, size: int) -> None:
         file = self.open(path)
-        found = os.fstat(file.fd)
-        if found.st_nlink > 1:
-            self._copy(path, file, min(size, found.st_size))
-        elif found.st_size > size:
+        status = os.fstat(file.fd)
+        if status.st_nlink > 1:
+            self._copy(path, file, min(size, status.st_size))
+        elif status.st_size > size:
             os.ftruncate(file.fd, size)
 
     def _own(self, path: str, file: OpenFile) -> OpenFile:
         """Return the file, after replacing it by a copy if it has another hard link."""
-        found = os.fstat(file.fd)
-        if found.st_nlink > 1:
-            return self._copy(path, file, found.st_size)
+        status = os.fstat(file.fd)
+        if status.st_nlink > 1:
+            return self._copy(path, file, status.st_size)
         file.is_own = True
         return file
 

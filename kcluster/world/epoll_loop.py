@@ -144,7 +144,7 @@ class EpollLoop:
     def cancelled(self) -> None:
         self._cancelled += 1
         if self._cancelled > max(CANCELLED_MAX, len(self._timers) // 2):
-            self._timers = [each for each in self._timers if each[2].callback is not None]
+            self._timers = [timer for timer in self._timers if timer[2].callback is not None]
             heapq.heapify(self._timers)
             self._cancelled = 0
 

@@ -26,4 +26,4 @@ def carry_out(world: RealWorld, faults: Mapping[int, Fault]) -> None:
     if world.server is not None:
         world.server.set_faults(clients)
     if isinstance(world.disk, FaultyDisk):
-        world.disk.set_faults([each for each in faults.values() if isinstance(each, DiskFault)])
+        world.disk.set_faults([fault for fault in faults.values() if isinstance(fault, DiskFault)])

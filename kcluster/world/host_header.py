@@ -17,10 +17,10 @@ _HOST: Final = re.compile(r"(?:\[(?P<ipv6>[0-9a-f:.]+)\]|(?P<name>[a-z0-9._-]+))
 def is_own_host(header: str, names: Collection[str]) -> bool:
     """Whether `Host` has an IP address, `localhost`, or one of these names in lower case. Any port
     will do, because of SSH tunnels."""
-    found = _HOST.fullmatch(header.lower())
-    if found is None:
+    match = _HOST.fullmatch(header.lower())
+    if match is None:
         return False
-    name = found["ipv6"] or found["name"]
+    name = match["ipv6"] or match["name"]
     try:
         ipaddress.ip_address(name)
     except ValueError:

@@ -257,11 +257,11 @@ def ignores_case(directory: str | Path) -> bool:
     probe = Path(directory, "case.tmp")
     try:
         probe.touch()
-        found = probe.with_name("CASE.TMP").exists()
+        is_same = probe.with_name("CASE.TMP").exists()
         probe.unlink()
     except OSError:
         return False
-    return found
+    return is_same
 
 
 def sync_data(fd: int, *, portable: bool = False) -> None:

@@ -30,20 +30,22 @@ DISK_BYTES: Final = 100 << 20
 
 def find_shortages(server: KafkaServer, volume: Volume) -> list[Shortage]:
     """The current shortages of a broker, the worst first."""
-    found = []
+    shortages = []
     if 0 <= volume.usable_bytes < DISK_BYTES:
-        found.append(Shortage("disk", volume.total_bytes - volume.usable_bytes, volume.total_bytes))
+        shortages.append(
+            Shortage("disk", volume.total_bytes - volume.usable_bytes, volume.total_bytes)
+        )
     limit = platform.file_limit()
     count, most = len(server.connections), server.connections_max()
     room = server.descriptors_max()
     is_refusing = server.loop.time() - server.refused_at < REFUSED_S
     if _lowest_free() > limit - OWN // 4 or (most > room and (count >= room or is_refusing)):
-        found.append(Shortage("descriptors", max(_lowest_free(), count), limit))
+        shortages.append(Shortage("descriptors", max(_lowest_free(), count), limit))
     elif count >= most or is_refusing:
-        found.append(Shortage("connections", count, most))
+        shortages.append(Shortage("connections", count, most))
     if server.paused_s() > PAUSED_S:
-        found.append(Shortage("requests", server.queued_bytes, server.queued_bytes_max))
-    return found
+        shortages.append(Shortage("requests", server.queued_bytes, server.queued_bytes_max))
+    return shortages
 
 
 def _lowest_free() -> int:

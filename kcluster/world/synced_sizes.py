@@ -67,8 +67,8 @@ class SyncedSizes:
             return WHOLE
         if len(record) < _RECORD.size:
             return WHOLE
-        found, size = _RECORD.unpack(record)
-        return size if found == key else WHOLE
+        stored_key, size = _RECORD.unpack(record)
+        return size if stored_key == key else WHOLE
 
     def set(self, path: str, size: int) -> None:
         key = crc64.xz(path.encode())

@@ -195,13 +195,13 @@ def ls(
     chosen = _chosen(context)
     users = {acl_rules.principal(name) for name in principal or ()}
     with admin_of(cluster, bootstrap) as admin:
-        found = {
+        acls = {
             acl
             for matching in acl_rules.filters(chosen)
             for acl in _described(admin, matching, where(cluster, bootstrap))
             if not users or acl.principal in users
         }
-    rows = sorted(found)
+    rows = sorted(acls)
     if output_format is Format.JSON:
         output.json_result(acls=[_fields(acl) for acl in rows])
     elif rows:
@@ -315,7 +315,9 @@ def _authorizer(admin: Admin) -> Authorizer:
     not read them."""
     values = {}
     try:
-        values = {each.name: each.value for each in admin.configs(str(admin.ids()[0]), "broker")}
+        values = {
+            config.name: config.value for config in admin.configs(str(admin.ids()[0]), "broker")
+        }
     except ApiError as error:
         if error.code is not ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
             raise

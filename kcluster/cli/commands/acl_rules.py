@@ -58,15 +58,15 @@ class Chosen(msgspec.Struct):
             (Resource.GROUP, self.groups),
             (Resource.TRANSACTIONAL_ID, self.transactional_ids),
         )
-        found = [(kind, self.pattern, name.strip()) for kind, names in named for name in names]
+        resources = [(kind, self.pattern, name.strip()) for kind, names in named for name in names]
         if self.is_cluster:
-            found.append((Resource.CLUSTER, Pattern.LITERAL, CLUSTER_NAME))
-        return found
+            resources.append((Resource.CLUSTER, Pattern.LITERAL, CLUSTER_NAME))
+        return resources
 
     @property
     def wanted(self) -> list[Operation]:
         """The operations of --operation. One string can have several, separated by commas."""
-        return [operation_of(each) for text in self.operations for each in text.split(",")]
+        return [operation_of(name) for text in self.operations for name in text.split(",")]
 
     def parties(self, any_host: Host) -> list[tuple[str, str | Host, Permission]]:
         """Return all triples of principal, host and permission. `any_host` is used if no host is
@@ -94,7 +94,7 @@ def rules(chosen: Chosen) -> list[Acl]:
     for kind, _, _ in chosen.resources:
         for operation in operations:
             if operation not in (*OPERATIONS[kind], Operation.ALL):
-                possible = ", ".join(word(each) for each in OPERATIONS[kind])
+                possible = ", ".join(word(allowed) for allowed in OPERATIONS[kind])
                 raise _problem(
                     f"there is no permission to {word(operation)} a {word(kind)}",
                     f"possible operations: {possible}",
@@ -106,17 +106,17 @@ def producer_rules(chosen: Chosen, *, is_idempotent: bool) -> list[Acl]:
     """Return the ACLs that a producer needs, as `kafka-acls --producer` creates them."""
     if not chosen.topics:
         raise _problem("--producer needs a topic", "--topic is missing")
-    found = []
+    acls = []
     for resource in chosen.resources:
         operations = [Operation.WRITE, Operation.DESCRIBE]
         if resource[0] == Resource.TOPIC:
             operations.append(Operation.CREATE)
         if resource[0] in (Resource.TOPIC, Resource.TRANSACTIONAL_ID):
-            found += _product(chosen, [resource], operations)
+            acls += _product(chosen, [resource], operations)
     if is_idempotent:
         cluster = Resource.CLUSTER, Pattern.LITERAL, CLUSTER_NAME
-        found += _product(chosen, [cluster], [Operation.IDEMPOTENT_WRITE])
-    return found
+        acls += _product(chosen, [cluster], [Operation.IDEMPOTENT_WRITE])
+    return acls
 
 
 def consumer_rules(chosen: Chosen) -> list[Acl]:
@@ -124,13 +124,13 @@ def consumer_rules(chosen: Chosen) -> list[Acl]:
     if not chosen.topics or not chosen.groups:
         missing = "--group" if chosen.topics else "--topic"
         raise _problem("--consumer needs a topic and a group", f"{missing} is missing", CONSUMER)
-    found = []
+    acls = []
     for resource in chosen.resources:
         if resource[0] == Resource.TOPIC:
-            found += _product(chosen, [resource], [Operation.READ, Operation.DESCRIBE])
+            acls += _product(chosen, [resource], [Operation.READ, Operation.DESCRIBE])
         elif resource[0] == Resource.GROUP:
-            found += _product(chosen, [resource], [Operation.READ])
-    return found
+            acls += _product(chosen, [resource], [Operation.READ])
+    return acls
 
 
 def _product(

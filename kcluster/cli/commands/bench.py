@@ -146,10 +146,10 @@ def compare(
     targets = _target(first), _target(second)
     results = list(compare_clusters(targets, chosen, rounds, warm_up, output.note))
     if output_format is Format.JSON:
-        output.json_result(results=[_as_json(targets, each) for each in results])
+        output.json_result(results=[_as_json(targets, result) for result in results])
         return
     columns = ["WORKLOAD", "FIGURE", "UNIT", first, "SPREAD", second, "SPREAD", "RATIO"]
-    output.table(columns, [_result_row(each) for each in results], numbers=columns[3:])
+    output.table(columns, [_result_row(result) for result in results], numbers=columns[3:])
 
 
 def _target(text: str) -> Target:
@@ -195,9 +195,9 @@ def _row(outcome: Outcome) -> list[str]:
         output.size(outcome.batch_bytes),
         f"{outcome.median(mb_per_s):.1f}",
         f"{outcome.spread(mb_per_s):.0%}",
-        f"{outcome.median(lambda each: each.records_per_s):,.0f}",
-        f"{outcome.median(lambda each: each.latency_p50_us):,.0f}",
-        f"{outcome.median(lambda each: each.latency_p99_us):,.0f}",
+        f"{outcome.median(lambda run: run.records_per_s):,.0f}",
+        f"{outcome.median(lambda run: run.latency_p50_us):,.0f}",
+        f"{outcome.median(lambda run: run.latency_p99_us):,.0f}",
     ]
 
 

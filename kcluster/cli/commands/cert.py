@@ -73,12 +73,12 @@ def _show(kind: str, cluster: str) -> None:
 
     cluster_file = running_cluster(cluster)
     directory = _directory(cluster, cluster_file)
-    own = directory / "broker.pem"
-    if certificates.current(directory) is None and own.exists():
+    pem_file = directory / "broker.pem"
+    if certificates.current(directory) is None and pem_file.exists():
         raise UsageError(
             f"the certificate of cluster {cluster} is your own",
             "this command would delete it, and its key",
-            f"mv {own.parent}/broker.* ELSEWHERE",
+            f"mv {pem_file.parent}/broker.* ELSEWHERE",
         )
     from kcluster.processes.datadir.certificate_authority import issue_for_brokers
 

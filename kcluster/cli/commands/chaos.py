@@ -42,7 +42,7 @@ def report(
 
     if cluster is not None:
         recorded_cluster(cluster)  # an error says which clusters exist
-    found = last_verdict.load(cluster)
-    show(found, output_format)
-    if found.command and output_format in (VerdictFormat.TABLE, VerdictFormat.WIDE):
-        output.data(f"to repeat it: {found.command}")
+    verdict = last_verdict.load(cluster)
+    show(verdict, output_format)
+    if verdict.command and output_format in (VerdictFormat.TABLE, VerdictFormat.WIDE):
+        output.data(f"to repeat it: {verdict.command}")

@@ -152,11 +152,13 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
     """
     from kcluster.tools.chaos.scenarios.scenario import shipped
 
-    found = shipped()
+    scenarios = shipped()
     if output_format is Format.JSON:
-        output.json_result(scenarios=found)
+        output.json_result(scenarios=scenarios)
     else:
-        output.table(["NAME", "WHAT HAPPENS"], [[name, each.about] for name, each in found.items()])
+        output.table(
+            ["NAME", "WHAT HAPPENS"], [[name, entry.about] for name, entry in scenarios.items()]
+        )
 
 
 def show_scenario(scenario: str = argument("SCENARIO", "Name of a scenario, or a file.")) -> None:

@@ -60,21 +60,21 @@ def cleanup(
     if output_format is Format.JSON:
         rows = [
             {
-                "topic": each.tp.topic,
-                "partition": each.tp.partition,
-                "log_start": each.log_start_offset if each.log_start_offset >= 0 else None,
-                "deleted_segments": each.segments,
-                "deleted_bytes": each.size_bytes,
-                "compacted": each.compacted,
-                "why_kept": each.why,
+                "topic": result.tp.topic,
+                "partition": result.tp.partition,
+                "log_start": result.log_start_offset if result.log_start_offset >= 0 else None,
+                "deleted_segments": result.segments,
+                "deleted_bytes": result.size_bytes,
+                "compacted": result.compacted,
+                "why_kept": result.why,
             }
-            for each in done.partitions
+            for result in done.partitions
         ]
         output.json_result(partitions=rows, unfinished=done.unfinished)
     elif done.partitions:
         output.table(
             ["PARTITION", "RESULT"],
-            [[str(each.tp), each.text] for each in done.partitions],
+            [[str(result.tp), result.text] for result in done.partitions],
             is_whole=True,
         )
     else:

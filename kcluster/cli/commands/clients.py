@@ -29,11 +29,13 @@ def clients(
     from kcluster.supervisor_client.find import connect
 
     with connect(cluster) as control, BusClient() as servers:
-        found = connected_clients(control, servers)
+        by_broker = connected_clients(control, servers)
     if output_format is Format.JSON:
-        every = [{"broker": id, **msgspec.structs.asdict(it)} for id in found for it in found[id]]
+        every = [
+            {"broker": id, **msgspec.structs.asdict(it)} for id in by_broker for it in by_broker[id]
+        ]
         output.json_result(connections=every)
-    elif rows := sorted(client_rows(found)):
+    elif rows := sorted(client_rows(by_broker)):
         output.table(HEAD, [[cell or None for cell in row] for row in rows])
     else:
         output.note("no client is connected; kcluster's own commands do not count")

@@ -227,21 +227,21 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
     saved = {}
     for name in saved_names():
         try:
-            if (found := read_saved(name)) is not None:
-                saved[name] = found
+            if (entry := read_saved(name)) is not None:
+                saved[name] = entry
         except UsageError as damaged:
             problems.append(damaged)
     if output_format is Format.JSON:
         others = [
-            {"name": name, "bootstrap": each.bootstrap, "read_only": each.is_read_only}
-            for name, each in saved.items()
+            {"name": name, "bootstrap": remote.bootstrap, "read_only": remote.is_read_only}
+            for name, remote in saved.items()
         ]
         output.json_result(clusters=rows, saved=others)
     elif rows or saved:
         cells = [list(row.values()) for row in rows]
-        for name, each in saved.items():
-            state = "saved, read-only" if each.is_read_only else "saved"
-            cells.append([name, state, None, each.bootstrap, None])
+        for name, remote in saved.items():
+            state = "saved, read-only" if remote.is_read_only else "saved"
+            cells.append([name, state, None, remote.bootstrap, None])
         columns = ["NAME", "STATE", "BROKERS", "BOOTSTRAP", "DIRECTORY"]
         output.table(columns, cells, numbers=["BROKERS"])
     else:

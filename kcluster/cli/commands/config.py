@@ -74,12 +74,12 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
     kcluster config show
     """
     has_project = defaults.PROJECT_FILE.is_file() and _check_project()
-    found = sorted(map(_without_password, _values()))
+    values = sorted(map(_without_password, _values()))
     if output_format is Format.JSON:
-        rows = [{"key": v.key, "value": v.value, "from": v.source} for v in found]
+        rows = [{"key": v.key, "value": v.value, "from": v.source} for v in values]
         output.json_result(values=rows)
-    elif found:
-        rows_shown = [[v.key, _plain(v.value), v.source] for v in found]
+    elif values:
+        rows_shown = [[v.key, _plain(v.value), v.source] for v in values]
         output.table(["KEY", "VALUE", "FROM"], rows_shown, is_whole=True)
     elif not has_project:
         output.note("no values are set; kcluster config path shows which files can set them")
@@ -91,10 +91,10 @@ def _check_project() -> bool:
     from kcluster.cluster.description import Description
 
     options = defaults.in_file(defaults.PROJECT_FILE, "up")
-    given = options.get("brokers", "")
+    brokers = options.get("brokers", "")
     description = Description(
         name=options.get("cluster", DEFAULT_CLUSTER), reader="up", warn=output.note,
-        brokers=int(given) if given.isdecimal() else None,
+        brokers=int(brokers) if brokers.isdecimal() else None,
     )  # fmt: skip
     assert description.content is not None
     if described := str(project := description.content.projects[-1]):
@@ -107,10 +107,10 @@ def _check_project() -> bool:
     return bool(described)
 
 
-def _without_password(found: Value) -> Value:
-    if not isinstance(found.value, str):
-        return found
-    return found._replace(value=without_password(found.value))
+def _without_password(setting: Value) -> Value:
+    if not isinstance(setting.value, str):
+        return setting
+    return setting._replace(value=without_password(setting.value))
 
 
 @app.command()

@@ -176,9 +176,9 @@ def consume(
         from kcluster.cli.records import consume_share
 
         is_committed = isolation_level is Isolation.READ_COMMITTED
-        given = {"-g": group, "-p": partition or None, "--grep": text, "-e": exit_at_end or None,
+        conflicts = {"-g": group, "-p": partition or None, "--grep": text, "-e": exit_at_end or None,
                  "--isolation-level": is_committed or None}  # fmt: skip
-        consume_share.check(share, start, given, command)
+        consume_share.check(share, start, conflicts, command)
     elif ack is not None or "d" in (fields or ()):
         raise InvalidInput(
             f"{'%d' if ack is None else '--ack'} needs --share",

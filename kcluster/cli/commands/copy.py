@@ -124,19 +124,21 @@ def copy(
     )
     is_json = output_format is Format.JSON
     with waiting.shown(), _with_our_options():
-        one = _side("--from", source, from_config, from_registry, cluster)
-        other = _side("--to", target, to_config, to_registry, cluster)
-        if to_registry and one.registry is None and not no_schemas:
+        source_side = _side("--from", source, from_config, from_registry, cluster)
+        target_side = _side("--to", target, to_config, to_registry, cluster)
+        if to_registry and source_side.registry is None and not no_schemas:
             why = "the source has no schema registry that kcluster knows"
             raise InvalidInput("--to-registry needs --from-registry", why)
         show_plan = partial(
-            copy_report.show_plan, source=one.name, target=other.name, request=request
+            copy_report.show_plan, source=source_side.name, target=target_side.name, request=request
         )
         meter = copy_report.Meter(copy_report.note_warnings if is_json else show_plan, follow)
-        report = copy_topics(one, other, request, dry_run=dry_run, watcher=meter)
+        report = copy_topics(source_side, target_side, request, dry_run=dry_run, watcher=meter)
     plan, result = report.plan, report.result
     if is_json:
-        output.json_result(source=one.name, target=other.name, plan=plan, result=result)
+        output.json_result(
+            source=source_side.name, target=target_side.name, plan=plan, result=result
+        )
     if plan.refusals:
         raise copy_report.refusal(plan)
     if result is None:

@@ -54,14 +54,14 @@ def dump_segment(
     for path in file:
         _check(path, kind_of(path.name))
     is_damaged = False
-    shown: list[dict[str, Any]] = []
+    files: list[dict[str, Any]] = []
     for path in file:
         try:
             entries = dump(path, with_records=records)
             if output_format is Format.JSON:
-                found = _as_values(path, kind_of(path.name), entries)
-                shown.append(found)
-                is_damaged |= bool(found["damage"])
+                content = _as_values(path, kind_of(path.name), entries)
+                files.append(content)
+                is_damaged |= bool(content["damage"])
                 continue
             if len(file) > 1:
                 output.line(f"{path}  ({kind_of(path.name)})")
@@ -76,7 +76,7 @@ def dump_segment(
                 f"cannot read {path}", error.strerror or str(error), LISTING
             ) from error
     if output_format is Format.JSON:
-        output.json_result(files=shown)
+        output.json_result(files=files)
     return EXIT_CHECK_FAILED if is_damaged else 0
 
 
@@ -102,18 +102,18 @@ def _check(path: Path, kind: str) -> None:
 def _as_values(path: Path, kind: str, entries: Iterator[Entry]) -> dict[str, Any]:
     from kcluster.observe.files.dump_log import Flaw, Remark
 
-    found: dict[str, Any] = {
+    content: dict[str, Any] = {
         "file": str(path), "kind": kind, "bytes": path.stat().st_size,
         "entries": [], "damage": [], "remarks": [],
     }  # fmt: skip
     for entry in entries:
         if isinstance(entry, Flaw):
-            found["damage"].append(entry)
+            content["damage"].append(entry)
         elif isinstance(entry, Remark):
-            found["remarks"].append(entry.remark)
+            content["remarks"].append(entry.remark)
         else:
-            found["entries"].append(entry)
-    return found
+            content["entries"].append(entry)
+    return content
 
 
 # --- as text --------------------------------------------------------------------------------

@@ -53,8 +53,12 @@ def elect_leaders(
         election = operations.elect_leaders(partitions, unclean=unclean, timeout_ms=timeout_ms)
         elections = admin.do(election, timeout_ms + RESPONSE_MS)
     rows = [
-        {**each.tp._asdict(), "result": RESULTS.get(each.error, each.error), "why": each.message}
-        for each in elections
+        {
+            **result.tp._asdict(),
+            "result": RESULTS.get(result.error, result.error),
+            "why": result.message,
+        }
+        for result in elections
     ]
     if output_format is Format.JSON:
         output.json_result(type="unclean" if unclean else "preferred", results=rows)
@@ -63,6 +67,6 @@ def elect_leaders(
         output.table(columns, [[*row.values()] for row in rows], numbers=["PARTITION"])
     else:
         output.note("no partition needs an election")
-    if failed := [each for each in elections if each.error not in RESULTS]:
+    if failed := [result for result in elections if result.error not in RESULTS]:
         why = f"{failed[0].tp}: {failed[0].message or failed[0].error}"
         raise UsageError(f"{len(failed)} of {len(rows)} elections failed", why, "kcluster status")

@@ -105,17 +105,17 @@ def events(
             f"kcluster events -c {cluster}",
         )
     wanted = _filter(
-        what, types, process_ids(broker, [each.id for each in cluster_file.brokers]), since
+        what, types, process_ids(broker, [node.id for node in cluster_file.brokers]), since
     )
     last = -1
-    kept: deque[ClusterEvent] = deque(maxlen=min(lines, sys.maxsize))
+    newest: deque[ClusterEvent] = deque(maxlen=min(lines, sys.maxsize))
     for event in _journal(directory):
         last = event.seq
         if wanted.matches(event):
-            kept.append(event)
+            newest.append(event)
     if lines:
-        _note_loss(directory, wanted, kept[0].at_ms if len(kept) == lines else wanted.since_ms)
-    _print(kept, output_format, cluster_file.first_id)
+        _note_loss(directory, wanted, newest[0].at_ms if len(newest) == lines else wanted.since_ms)
+    _print(newest, output_format, cluster_file.first_id)
     if follow:
         _print(
             filter(wanted.matches, _new_events(cluster, last)), output_format, cluster_file.first_id

@@ -99,14 +99,14 @@ def wait(
     """
     timeout_s = milliseconds(timeout) / 1000
     with connect(cluster) as control:
-        [shown] = control.command(DescribeFault(number)).faults
-        BegunFault(shown, control.command).wait(times, timeout_s)
-        [shown] = control.command(DescribeFault(number)).faults
+        [fault] = control.command(DescribeFault(number)).faults
+        BegunFault(fault, control.command).wait(times, timeout_s)
+        [fault] = control.command(DescribeFault(number)).faults
     if output_format is Format.JSON:
-        output.json_result(faults=[shown])
+        output.json_result(faults=[fault])
     else:
-        ids = ", ".join(map(repr, shown.client_ids))
-        output.tick(f"fault {number} has struck {counted(shown.struck or 0, 'request')}, of {ids}")
+        ids = ", ".join(map(repr, fault.client_ids))
+        output.tick(f"fault {number} has struck {counted(fault.struck or 0, 'request')}, of {ids}")
 
 
 @app.command()

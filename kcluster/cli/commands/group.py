@@ -58,12 +58,12 @@ def _no_group(name: str, at: str) -> UsageError:
 def _described(
     admin: Admin, names: Sequence[str], at: str, *, with_offsets: bool = True
 ) -> list[Group]:
-    found = admin.describe_groups(names, with_offsets=with_offsets)
-    existing = {group.group for group in found}
+    groups = admin.describe_groups(names, with_offsets=with_offsets)
+    existing = {group.group for group in groups}
     for name in names:
         if name not in existing:
             raise _no_group(name, at)
-    return found
+    return groups
 
 
 @app.command()
@@ -78,7 +78,7 @@ def ls(
     kcluster group ls
     """
     with coordinators_admin(cluster, bootstrap) as admin:
-        found = admin.describe_groups(with_offsets=False)
+        groups = admin.describe_groups(with_offsets=False)
     rows = [
         {
             "group": group.group,
@@ -91,7 +91,7 @@ def ls(
             "epoch": group.epoch,
             "assignment_epoch": group.assignment_epoch,
         }
-        for group in found
+        for group in groups
     ]
     if output_format is Format.JSON:
         output.json_result(groups=rows)
@@ -130,9 +130,9 @@ def describe(
     kcluster group describe billing
     """
     with coordinators_admin(cluster, bootstrap) as admin:
-        found = _described(admin, names, where(cluster, bootstrap))
+        descriptions = _described(admin, names, where(cluster, bootstrap))
     in_flight = {}
-    if shared := [group.group for group in found if group.type == SHARE]:
+    if shared := [group.group for group in descriptions if group.type == SHARE]:
         from kcluster.cli.reports import share_group
 
         if connection_options.is_local(bootstrap):
@@ -140,7 +140,7 @@ def describe(
                 name: share_group.in_flight(cluster, name).get(name, {}) for name in shared
             }
     if output_format is Format.JSON:
-        groups = [msgspec.structs.asdict(group) for group in found]
+        groups = [msgspec.structs.asdict(group) for group in descriptions]
         for fields in groups:
             if fields["type"] == SHARE:
                 states = in_flight.get(fields["group"])
@@ -151,7 +151,7 @@ def describe(
         output.json_result(groups=groups)
         return
     columns = ["TOPIC", "PARTITION", "COMMITTED", "LOG END", "LAG", "MEMBER", "HOST", "CLIENT"]
-    for place, group in enumerate(found):
+    for place, group in enumerate(descriptions):
         if place:
             output.data("")
         output.data(_headline(group))
@@ -227,9 +227,9 @@ def members(
         raise UsageError(_unknown_members(group), "no request that it knows describes them", hint)
     if output_format is Format.JSON:
         members = [
-            msgspec.structs.asdict(each)
-            | {"partitions": as_objects(each.partitions), "target": as_objects(each.target)}
-            for each in group.members
+            msgspec.structs.asdict(member)
+            | {"partitions": as_objects(member.partitions), "target": as_objects(member.target)}
+            for member in group.members
         ]
         output.json_result(group=name, state=group.state, members=members)
         return
@@ -241,15 +241,19 @@ def members(
         return
     columns = ["MEMBER", "INSTANCE", "CLIENT", "HOST", "PARTITIONS", "ASSIGNED"]
     rows = [
-        [each.member, each.instance_id, each.client_id, each.host or None,
-         len(each.partitions), ranges(each.partitions) or None] for each in group.members
+        [member.member, member.instance_id, member.client_id, member.host or None,
+         len(member.partitions), ranges(member.partitions) or None] for member in group.members
     ]  # fmt: skip
     if group.epoch is None or group.type == SHARE:
         output.table(columns, rows, numbers=["PARTITIONS"])
         return
     more = [
-        [each.epoch, each.protocol, None if each.is_reconciled else ranges(each.target) or "none"]
-        for each in group.members
+        [
+            member.epoch,
+            member.protocol,
+            None if member.is_reconciled else ranges(member.target) or "none",
+        ]
+        for member in group.members
     ]
     output.table(
         [*columns, "EPOCH", "PROTOCOL", "TARGET"],
@@ -411,9 +415,9 @@ def _wanted(admin: Admin, texts: Sequence[str], at: str) -> list[TopicPartition]
             [described] = admin.topics([name])
         except ApiError as error:
             raise records.refusal(error.code, "", name, at) from None
-        there = [TopicPartition(name, each.index) for each in described.partitions]
+        existing = [TopicPartition(name, p.index) for p in described.partitions]
         if not colon:
-            wanted.update(there)
+            wanted.update(existing)
             continue
         for index in indexes.split(","):
             if not index.strip().isdecimal():
@@ -423,8 +427,8 @@ def _wanted(admin: Admin, texts: Sequence[str], at: str) -> list[TopicPartition]
                     f"--topic {name}:0,2",
                 ).about(text)  # fmt: skip
             tp = TopicPartition(name, int(index))
-            if tp not in there:
-                what = f"topic {name} has partitions 0 to {len(there) - 1}"
+            if tp not in existing:
+                what = f"topic {name} has partitions 0 to {len(existing) - 1}"
                 why = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION.name
                 raise NotFound(what, why, f"kcluster topic describe {name}{at}")
             wanted.add(tp)

@@ -199,12 +199,12 @@ def _printer(plan: KillPlan, *, has_summary: bool) -> Callable[[Timeline | Kille
     """Return a function that prints each kill: in one line with `has_summary`, and otherwise with a
     line for each step."""
     numbers = itertools.count(1)
-    shown: list[str] = []
+    printed: list[str] = []
 
     def print_step(step: Timeline | KilledAhead) -> None:
         if isinstance(step, KilledAhead):
-            lines = step.texts[len(shown) :]
-            shown.extend(lines)
+            lines = step.texts[len(printed) :]
+            printed.extend(lines)
         else:
             lines = (
                 [_line(next(numbers), plan, step)] if has_summary else [*map(line_of, step.steps())]

@@ -48,13 +48,13 @@ def learn(
     from kcluster.cli.commands.top import show, why_no_tui
     from kcluster.tools.learn import files, progress
 
-    found = files.read_all(lessons or files.shipped())
+    course = files.read_all(lessons or files.shipped())
     if is_list:
         done = progress.load(progress.path_of()).done
         output.table(
             ["LESSON", "TITLE", "DONE"],
-            [[number, each.lesson.title, "yes" if each.name in done else None]
-             for number, each in enumerate(found, 1)],
+            [[number, entry.lesson.title, "yes" if entry.name in done else None]
+             for number, entry in enumerate(course, 1)],
             numbers=["LESSON"],
         )  # fmt: skip
         return
@@ -63,7 +63,7 @@ def learn(
 
         name = _usable(cluster)
         with following(has_children=True):
-            carry_out(name, found)
+            carry_out(name, course)
         output.note(f"cluster {name} is still running; to stop it: kcluster down")
         return
     problem = why_no_tui()

@@ -59,8 +59,8 @@ def logs(
                 "kcluster logs",
             )
     tails = [_Tail(directory / "logs" / f"{name}.log", name) for name in names]
-    found = sorted((line for tail in tails for line in tail.read()), key=lambda line: line[0])
-    for _, text in found[-lines:] if lines else []:
+    merged = sorted((line for tail in tails for line in tail.read()), key=lambda line: line[0])
+    for _, text in merged[-lines:] if lines else []:
         output.data(text)
     while follow:
         time.sleep(FOLLOW_S)

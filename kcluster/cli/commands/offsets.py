@@ -89,13 +89,13 @@ def _known(value: int) -> int | None:
 
 def _position(text: str, example: str, *places: Place) -> From:
     """Parse a position from the command line. Raises UsageError if its type is not in `places`."""
-    found = positions.position(text, example)
-    if found.place not in places:
+    parsed = positions.position(text, example)
+    if parsed.place not in places:
         known = {Place.END: "end", Place.OFFSET: "an offset", Place.TIME: "@TIME"}
         raise InvalidInput(f"{text!r} cannot be used here",
                          f"it must be {' or '.join(known[place] for place in places)}",
                          example)  # fmt: skip
-    return found
+    return parsed
 
 
 def _newest(admin: Admin, partitions: list[TopicPartition]) -> dict[TopicPartition, Offset]:
@@ -159,17 +159,17 @@ def trim(
         {
             "partition": tp.partition,
             "before": wanted[tp],
-            "log_start": None if isinstance(each, ApiError) else _known(each),
-            "error": each.code.name if isinstance(each, ApiError) else None,
+            "log_start": None if isinstance(result, ApiError) else _known(result),
+            "error": result.code.name if isinstance(result, ApiError) else None,
         }
-        for tp, each in results
+        for tp, result in results
     ]
     if output_format is Format.JSON:
         output.json_result(topic=topic, partitions=rows)
     else:
         columns = ["PARTITION", "BEFORE", "LOG START", "ERROR"]
         output.table(columns, [[*row.values()] for row in rows], numbers=columns[:3])
-    for tp, each in results:
-        if isinstance(each, ApiError):
+    for tp, result in results:
+        if isinstance(result, ApiError):
             hint = f"kcluster topic offsets {topic}{kafka.where(cluster, bootstrap)}"
-            raise kafka.refusal(f"{tp} was not trimmed", each, hint)
+            raise kafka.refusal(f"{tp} was not trimmed", result, hint)

@@ -177,7 +177,7 @@ def produce(
     key_bytes = None if key is None else os.fsencode(key)
     parse = _parser(input_format, delimiter)
     schemas = {"key": (key_schema, key_message), "value": (schema, message)}
-    if any(each != (None, None) for each in schemas.values()):
+    if any(pair != (None, None) for pair in schemas.values()):
         from kcluster.registry.schema_records import encoding_parser
 
         with connection_options.required_registry(cluster, bootstrap, registry) as client:
@@ -293,11 +293,11 @@ def _parser(input_format: InputFormat, delimiter: bytes | None) -> Parse:
         if not found:
             if not line.strip():
                 return None
-            shown = line[:60].decode("utf-8", "replace")
+            excerpt = line[:60].decode("utf-8", "replace")
             raise InvalidInput(
                 f"line {number} has no {delimiter.decode('utf-8', 'replace')!r} between key and"
                 " value",
-                f"the line is {shown!r}",
+                f"the line is {excerpt!r}",
             )
         return Input(number, value, key)
 

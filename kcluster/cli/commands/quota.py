@@ -74,13 +74,13 @@ def ls(
     if output_format is Format.JSON:
         output.json_result(quotas=rows)
     elif rows:
-        shown = [
+        cells = [
             [_shown(row.entity, kind) for kind in (USER, CLIENT_ID)]
             + [_figure(key, row.quotas.get(key)) for key in KEYS]
             for row in rows
         ]
         columns = ["USER", "CLIENT ID", "PRODUCE", "CONSUME", "REQUEST"]
-        output.table(columns, shown, numbers=columns[2:])
+        output.table(columns, cells, numbers=columns[2:])
     else:
         output.note(f"no quotas; set one with {EXAMPLE}")
 
@@ -138,13 +138,13 @@ def set_(
         CONSUMER_BYTE_RATE: _rate("--consume", consume),
         REQUEST_PERCENTAGE: _percentage(request),
     }
-    given = {key: value for key, value in values.items() if value is not None}
-    if not given:
+    changes = {key: value for key, value in values.items() if value is not None}
+    if not changes:
         raise InvalidInput(
             "no quota is given", "--produce, --consume or --request is required", EXAMPLE
         )
-    _alter(cluster, entity, given, [])
-    quotas = ", ".join(f"{KEYS[key]} {_figure(key, value)}" for key, value in given.items())
+    _alter(cluster, entity, changes, [])
+    quotas = ", ".join(f"{KEYS[key]} {_figure(key, value)}" for key, value in changes.items())
     output.tick(f"{_named(entity)}: {quotas}")
 
 

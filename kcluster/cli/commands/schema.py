@@ -71,14 +71,14 @@ def ls(
     with connection_options.required_registry(cluster, bootstrap, registry) as client:
         entries = client.latest()
     if output_format is Format.JSON:
-        output.json_result(subjects=[_fields(each) for each in entries])
+        output.json_result(subjects=[_fields(entry) for entry in entries])
     elif entries:
         rows = [
             [
-                *(each.subject, each.type.value, each.version, each.id),
-                [reference.subject for reference in each.references or ()],
+                *(entry.subject, entry.type.value, entry.version, entry.id),
+                [reference.subject for reference in entry.references or ()],
             ]
-            for each in entries
+            for entry in entries
         ]
         columns = ["SUBJECT", "TYPE", "VERSION", "ID", "REFERENCES"]
         output.table(columns, rows, numbers=["VERSION", "ID"])
@@ -121,8 +121,8 @@ def show(
     if more:
         about = f"{subject}, version {entry.version}: {about}, {more['compatibility']}"
     output.note(about)
-    for each in entry.references or ():
-        output.note(f"refers to {each.name}: {each.subject}, version {each.version}")
+    for ref in entry.references or ():
+        output.note(f"refers to {ref.name}: {ref.subject}, version {ref.version}")
     text = entry.schema
     if entry.type is not SchemaType.PROTOBUF:
         with contextlib.suppress(ValueError, RecursionError):
@@ -161,15 +161,15 @@ def register(
     _ensure_one_file(files, subject)
     rows = []
     with connection_options.required_registry(cluster, bootstrap, registry) as client:
-        found = SchemaFiles(client, files, subject, kind)
-        for note in found.notes:
+        schema_files = SchemaFiles(client, files, subject, kind)
+        for note in schema_files.notes:
             output.note(note)
-        for each in found.register():
-            rows.append({**each._asdict(), "path": printable(str(each.path))})
+        for result in schema_files.register():
+            rows.append({**result._asdict(), "path": printable(str(result.path))})
             if output_format is not Format.JSON:
-                state = "registered as" if each.is_new else "is already"
-                text = f"{each.path}: {state} version {each.version} of {each.subject}"
-                output.data(f"{text}, id {each.id}")
+                state = "registered as" if result.is_new else "is already"
+                text = f"{result.path}: {state} version {result.version} of {result.subject}"
+                output.data(f"{text}, id {result.id}")
     if output_format is Format.JSON:
         output.json_result(files=rows)
 
@@ -215,30 +215,32 @@ def check(
         raise InvalidInput("--level needs --against", why, "kcluster schema config")
     else:
         with connection_options.required_registry(cluster, bootstrap, registry) as client:
-            found = CheckedFiles(client, files, subject, kind)
-            for note in found.notes:
+            checked = CheckedFiles(client, files, subject, kind)
+            for note in checked.notes:
                 output.note(note)
-            results = list(found.check())
+            results = list(checked.check())
             same = {
-                each.subject: found.same_types(each.subject) for each in results if each.is_first
+                result.subject: checked.same_types(result.subject)
+                for result in results
+                if result.is_first
             }
-    for each in results:
-        if existing and each.is_first:
-            each.incompatibilities.append("The subject does not exist, and --existing needs it.")
-    subjects = {each.subject for each in results}
+    for result in results:
+        if existing and result.is_first:
+            result.incompatibilities.append("The subject does not exist, and --existing needs it.")
+    subjects = {result.subject for result in results}
     only_old = [printable(str(path)) for name, path in earlier.items() if name not in subjects]
-    is_compatible = not any(each.incompatibilities for each in results)
+    is_compatible = not any(result.incompatibilities for result in results)
     if output_format is Format.JSON:
         rows = [
-            each._asdict()
-            | {"path": printable(str(each.path)), "same_types": same.get(each.subject, {})}
-            for each in results
+            result._asdict()
+            | {"path": printable(str(result.path)), "same_types": same.get(result.subject, {})}
+            for result in results
         ]
         more = {} if against is None else {"only_old": only_old}
         output.json_result(is_compatible=is_compatible, files=rows, **more)
     else:
-        for each in results:
-            for line in _verdict(each, earlier, same.get(each.subject, {})):
+        for result in results:
+            for line in _verdict(result, earlier, same.get(result.subject, {})):
                 output.data(line)
         for path in only_old:
             output.data(f"! {path} has no new file, and was not compared")

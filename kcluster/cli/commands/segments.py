@@ -61,18 +61,18 @@ def segments(
     from kcluster.supervisor_client.find import holder, recorded_cluster
 
     directory, cluster_file = recorded_cluster(cluster)
-    known_ids = [each.id for each in cluster_file.brokers]
+    known_ids = [node.id for node in cluster_file.brokers]
     wanted = _wanted(directory, known_ids, process_ids(broker, known_ids), what, cluster)
     now_ms, clock = time.time_ns() // 1_000_000, read_clock(directory)
-    found = [each for tp, id in wanted for each in read_segments(directory, id, tp, now_ms, clock)]
+    files = [file for tp, id in wanted for file in read_segments(directory, id, tp, now_ms, clock)]
     if output_format is Format.JSON:
         listed = [
-            msgspec.structs.replace(each, broker=output_id(each.broker, cluster_file.first_id))
-            for each in found
+            msgspec.structs.replace(file, broker=output_id(file.broker, cluster_file.first_id))
+            for file in files
         ]
         output.json_result(cluster=cluster, segments=listed)
         return
-    if not found:
+    if not files:
         output.note("no segments; create a topic with kcluster topic create NAME")
         return
     is_wide = output_format is Format.WIDE
@@ -80,12 +80,12 @@ def segments(
     left = {"PARTITION", "STATE", "EPOCHS", "FILE"}
     output.table(
         columns,
-        [_row(segment, is_wide=is_wide) for segment in found],
+        [_row(segment, is_wide=is_wide) for segment in files],
         numbers=[column for column in columns if column not in left],
         is_whole=is_wide,
     )
     is_running = holder(directory) is not None
-    for segment in found:
+    for segment in files:
         # The end of an active segment may look damaged while its broker is writing there.
         if segment.problem and not (segment.is_active and is_running):
             output.note(f"{segment.path}: {segment.problem}; try kcluster verify -c {cluster}")
@@ -108,16 +108,16 @@ def _wanted(
             )
     is_metadata = what is not None and DIRECTORY in (what, f"{what}-0")
     processes = brokers or ([COORDINATOR] if is_metadata else known_ids)
-    there = [(tp, id) for id in processes for tp in partitions_of(directory, id)]
-    found = [(tp, id) for tp, id in there if what is None or what in (tp.topic, str(tp))]
-    if what is not None and not found:
-        topics = sorted({tp.topic for tp, _ in there})
+    on_disk = [(tp, id) for id in processes for tp in partitions_of(directory, id)]
+    replicas = [(tp, id) for tp, id in on_disk if what is None or what in (tp.topic, str(tp))]
+    if what is not None and not replicas:
+        topics = sorted({tp.topic for tp, _ in on_disk})
         raise NotFound(
             f"there is no replica of {what}",
             f"topics on disk: {', '.join(topics[:8])}" if topics else "there are no partitions",
             f"kcluster segments -c {cluster}",
         )
-    return sorted(found)
+    return sorted(replicas)
 
 
 def _row(segment: SegmentFile, *, is_wide: bool) -> list[Any]:

@@ -120,10 +120,10 @@ def sim(
     if seed is None and seeds is None:
         raise InvalidInput("no seed is given", "use --seed for one seed, or --seeds for many",
                          "kcluster sim --seeds 100")  # fmt: skip
-    one = {"--seed": seed, "--trace": trace, "--shrink": shrink, "--without": without}
+    single = {"--seed": seed, "--trace": trace, "--shrink": shrink, "--without": without}
     many = {"--seeds": seeds, "--from": first, "--jobs": jobs, "--resume": resume,
             "--exit-first": exit_first}  # fmt: skip
-    _refuse_both(one, many)
+    _refuse_both(single, many)
     _refuse_both({"--trace": trace}, {"--shrink": shrink})
     if shrink_runs is not None and not shrink:
         raise InvalidInput("--shrink-runs needs --shrink", "it limits the runs of --shrink",
@@ -159,10 +159,10 @@ def _refuse_both(some: dict[str, Any], others: dict[str, Any]) -> None:
     given = [
         [
             name
-            for name, value in each.items()
+            for name, value in options.items()
             if not (value is None or value is False or value == "")
         ]
-        for each in (some, others)
+        for options in (some, others)
     ]
     if all(given):
         raise InvalidInput(
@@ -175,12 +175,12 @@ def _refuse_both(some: dict[str, Any], others: dict[str, Any]) -> None:
 def _list_mutants(*, is_json: bool) -> int:
     from kcluster.sim.mutants.catalog import ALL_MUTANTS
 
-    found = ALL_MUTANTS.values()
+    mutants = ALL_MUTANTS.values()
     if is_json:
-        listed = [{"name": each.name, "breaks": each.breaks} for each in found]
+        listed = [{"name": mutant.name, "breaks": mutant.breaks} for mutant in mutants]
         output.json_result(mutants=listed)
     else:
-        output.table(["MUTANT", "BREAKS"], [[each.name, each.breaks] for each in found])
+        output.table(["MUTANT", "BREAKS"], [[mutant.name, mutant.breaks] for mutant in mutants])
     return 0
 
 
@@ -448,8 +448,8 @@ def _print_summary(summary: Summary) -> None:
         output.data("")
         rows = [[name, f"{count:,}"] for name, count in counts.items()]
         output.table([heading, "TIMES"], rows, numbers=["TIMES"])
-    for each in summary.failures:
-        lines = each.message.splitlines()
-        output.document(f"\nseed {each.seed}: {_kinds(each.kinds)}")
+    for failure in summary.failures:
+        lines = failure.message.splitlines()
+        output.document(f"\nseed {failure.seed}: {_kinds(failure.kinds)}")
         output.document("\n".join(f"  {line}" for line in lines[:SHOWN_LINES]))
-        output.data(f"  replay: {each.replay}")
+        output.data(f"  replay: {failure.replay}")

@@ -174,7 +174,7 @@ def _report(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
     from rich.text import Text
 
     silent = snapshot.external.silent if snapshot.external else {}
-    running = sum(each.state == "running" and each.id not in silent for each in snapshot.brokers)
+    running = sum(node.state == "running" and node.id not in silent for node in snapshot.brokers)
     style = {"ok": "bold green", "degraded": "bold yellow"}.get(snapshot.health, "bold red")
     head = Text.assemble(
         (snapshot.name, "bold"),
@@ -195,10 +195,10 @@ def _report(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
     parts += [
         styled(f"fault {_fault(fault, snapshot.at_ms)}", "yellow") for fault in snapshot.faults
     ]
-    shown = snapshot.notices if is_wide else snapshot.notices[:NOTICES_SHOWN]
-    parts += [styled(f"· {notice}", "dim") for notice in shown]
-    if len(shown) < len(snapshot.notices):
-        more = len(snapshot.notices) - len(shown)
+    notices = snapshot.notices if is_wide else snapshot.notices[:NOTICES_SHOWN]
+    parts += [styled(f"· {notice}", "dim") for notice in notices]
+    if len(notices) < len(snapshot.notices):
+        more = len(snapshot.notices) - len(notices)
         parts.append(styled(typed(f"· {more} more: kcluster status -o wide"), "dim"))
     waits = held_back_texts(snapshot)
     if len(waits) > NOTICES_SHOWN:
@@ -278,11 +278,11 @@ def _external_brokers(snapshot: ClusterSnapshot, silent: Container[int], *, is_w
     columns = ["ID", "STATE", "ADDRESS", "LEADS", "REPLICAS", "SIZE", "MAX LAG", "RACK",
                "DISK USED", "DISK FREE"]  # fmt: skip
     rows = [
-        [each.id, "no response" if each.id in silent else each.state,
-         address_text(each.host, each.port) if each.host else None, each.leads, each.replicas,
-         _size(each.size), each.max_lag, each.rack,
-         *((_size(each.disk_used), _size(each.disk_free)) if is_wide else (None, None))]
-        for each in snapshot.brokers
+        [node.id, "no response" if node.id in silent else node.state,
+         address_text(node.host, node.port) if node.host else None, node.leads, node.replicas,
+         _size(node.size), node.max_lag, node.rack,
+         *((_size(node.disk_used), _size(node.disk_free)) if is_wide else (None, None))]
+        for node in snapshot.brokers
     ]  # fmt: skip
     numbers = ["LEADS", "REPLICAS", "SIZE", "MAX LAG", "DISK USED", "DISK FREE"]
     return _known_columns(columns, rows, numbers)
@@ -370,8 +370,8 @@ def partition_rows(partitions: list[PartitionStatus]) -> list[list[Any]]:
                 partition.leader if partition.leader != NO_LEADER else "none",
                 partition.leader_epoch,
                 [
-                    f"{each.broker}{_change_mark(each.broker, partition)}"
-                    for each in partition.replicas
+                    f"{replica.broker}{_change_mark(replica.broker, partition)}"
+                    for replica in partition.replicas
                 ],
                 partition.isr,
                 leader.log_start if leader else None,

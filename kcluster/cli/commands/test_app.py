@@ -214,9 +214,9 @@ def test_app(
     with handling(ENDING_SIGNALS, signal.default_int_handler):
         report = try_program(plan, output.note)
     _show(report, output_format)
-    for each in report.trials:
-        if each.cluster:
-            _start_kept(each.cluster)
+    for result in report.trials:
+        if result.cluster:
+            _start_kept(result.cluster)
     return EXIT_CODES[report.verdict]
 
 

@@ -48,7 +48,7 @@ def serve(name: str, host: str | None, port: int | None, *, is_read_only: bool) 
             output.note("Ctrl-C stops this server, and the cluster keeps running")
 
         # A signal that is ignored, as under nohup, stays so.
-        numbers = [each for each in ENDING_SIGNALS if signal.getsignal(each) is not signal.SIG_IGN]
+        numbers = [sig for sig in ENDING_SIGNALS if signal.getsignal(sig) is not signal.SIG_IGN]
         with Ending(numbers, exit_code=0) as ending:
             asyncio.run(server.serve(listener, ending, announce))
 
@@ -57,14 +57,14 @@ def listen(host: str, port: int, *, is_read_only: bool) -> socket.socket:
     """Return a listening socket. Raises UsageError if that is not possible, or if other machines
     could then change the cluster."""
     try:
-        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+        infos = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):
         raise InvalidInput(
             f"--host {host!r} is neither an IP address nor a known name",
             "it is an address of this machine, without a port; 0.0.0.0 stands for all of them",
             "kcluster top --web --read-only --host 0.0.0.0",
         ) from None
-    family, *_, address = min(found, key=lambda each: each[0] != socket.AF_INET)
+    family, *_, address = min(infos, key=lambda info: info[0] != socket.AF_INET)
     if not (is_read_only or ipaddress.ip_address(address[0]).is_loopback):
         raise InvalidInput(
             f"--host {host} needs --read-only",

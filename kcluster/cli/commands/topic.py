@@ -88,8 +88,8 @@ def _create(
 
     def again(name: str, partitions: int, replicas: int, options: str = "") -> str:
         counts = {"-p": partitions, "-r": replicas}
-        given = "".join(f" {flag} {count}" for flag, count in counts.items() if count > 0)
-        return naming("topic create", name, f"{given}{options or as_options(topic.configs)}{at}")
+        flags = "".join(f" {flag} {count}" for flag, count in counts.items() if count > 0)
+        return naming("topic create", name, f"{flags}{options or as_options(topic.configs)}{at}")
 
     def hint(error: ApiError) -> str:
         match error.code:
@@ -178,11 +178,11 @@ def _describe(name: str, cluster: str, bootstrap: str | None, output_format: For
     with admin_of(cluster, bootstrap) as admin:
         with refusing(f"there is no topic {name}", f"kcluster topic ls{at}", admin, name):
             [topic] = admin.topics([name])
-        own = [config for config in _configs(admin, name, at) if config.source == "topic"]
+        changed = [config for config in _configs(admin, name, at) if config.source == "topic"]
         partitions = _with_sizes(cluster, name) if is_local else _with_ends(admin, topic)
-    idle = {config.name: config.no_effect.rstrip(".") for config in own if config.no_effect}
+    idle = {config.name: config.no_effect.rstrip(".") for config in changed if config.no_effect}
     if output_format is Format.JSON:
-        overrides = {config.name: config.value or "" for config in own}
+        overrides = {config.name: config.value or "" for config in changed}
         output.json_result(
             topic=name,
             topic_id=topic.id,
@@ -192,7 +192,7 @@ def _describe(name: str, cluster: str, bootstrap: str | None, output_format: For
         )
         return
     output.data(f"{name}  id {topic.id}")
-    for config in sorted(own, key=lambda config: config.name):
+    for config in sorted(changed, key=lambda config: config.name):
         why = f"  (without effect: {idle[config.name]})" if config.name in idle else ""
         output.data(f"  {config.name}={config.value or ''}{why}")
     columns = ["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "LOG START", "HIGH WATERMARK"]
@@ -219,11 +219,11 @@ def _with_sizes(cluster: str, name: str) -> _Described:
     from kcluster.supervisor_client.find import connect
 
     with connect(cluster) as control, BusClient() as servers:
-        found = [p for p in request_snapshot(control, servers).partitions if p.topic == name]
-    if not found:
+        partitions = [p for p in request_snapshot(control, servers).partitions if p.topic == name]
+    if not partitions:
         error = ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
         raise refusal(f"there is no topic {name}", error, "kcluster topic ls")
-    return _Described(found, partition_rows(found))
+    return _Described(partitions, partition_rows(partitions))
 
 
 def _with_ends(admin: Admin, topic: Topic) -> _Described:
@@ -232,15 +232,15 @@ def _with_ends(admin: Admin, topic: Topic) -> _Described:
     led = [TopicPartition(topic.name, p.index) for p in topic.partitions if p.leader >= 0]
     starts, ends = admin.offsets(led, EARLIEST), admin.offsets(led, LATEST)
     values = []
-    for each in topic.partitions:
-        tp = TopicPartition(topic.name, each.index)
+    for partition in topic.partitions:
+        tp = TopicPartition(topic.name, partition.index)
         values.append(
             {
                 **tp._asdict(),
-                "leader": each.leader,
-                "leader_epoch": each.leader_epoch,
-                "replicas": each.replicas,
-                "isr": each.isr,
+                "leader": partition.leader,
+                "leader_epoch": partition.leader_epoch,
+                "replicas": partition.replicas,
+                "isr": partition.isr,
                 "log_start_offset": starts[tp].offset if tp in starts else None,
                 "high_watermark": ends[tp].offset if tp in ends else None,
             }

@@ -55,32 +55,32 @@ def ls(
     kcluster transaction ls
     """
     with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
-        found = admin.describe_transactions()
-        hanging = [each for each in admin.open_transactions() if each.transaction is None]
+        transactions = admin.describe_transactions()
+        hanging = [txn for txn in admin.open_transactions() if txn.transaction is None]
     now_ms = _now_ms()
     if output_format is Format.JSON:
-        listed = [_row(each, now_ms) for each in found]
+        listed = [_row(txn, now_ms) for txn in transactions]
         in_logs = list(map(_open_row, hanging))
         output.json_result(transactions=listed, hanging=in_logs)
         return
-    if not found and not hanging:
+    if not transactions and not hanging:
         output.note("no transactional ids; a producer with a transactional.id makes one")
         return
     columns = ["TRANSACTIONAL ID", "STATE", "OPEN FOR", "PARTITIONS", "PRODUCER", "EPOCH",
                "COORDINATOR"]  # fmt: skip
     rows = [
-        [each.transactional_id, each.state, _open_for(each.started_ms, now_ms),
-         ranges(each.partitions) or None, each.producer_id, each.producer_epoch, each.coordinator]
-        for each in found
+        [txn.transactional_id, txn.state, _open_for(txn.started_ms, now_ms),
+         ranges(txn.partitions) or None, txn.producer_id, txn.producer_epoch, txn.coordinator]
+        for txn in transactions
     ]  # fmt: skip
     rows += [
-        [None, "Hanging", _open_for(each.last_timestamp, now_ms), ranges([_partition(each)]),
-         each.producer_id, each.producer_epoch, None]
-        for each in hanging
+        [None, "Hanging", _open_for(txn.last_timestamp, now_ms), ranges([_partition(txn)]),
+         txn.producer_id, txn.producer_epoch, None]
+        for txn in hanging
     ]  # fmt: skip
     output.table(columns, rows, numbers=columns[4:])
-    for each in hanging:
-        output.note(f"{_partition(each)} has a hanging transaction; to end it: {_abort(each)}")
+    for txn in hanging:
+        output.note(f"{_partition(txn)} has a hanging transaction; to end it: {_abort(txn)}")
 
 
 @app.command()
@@ -105,14 +105,14 @@ def describe(
     """
     at = where(cluster, bootstrap)
     with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
-        found = admin.describe_transactions(names)
-        partitions = {tp for each in found for tp in each.partitions}
-        for name in set(names) - {each.transactional_id for each in found}:
+        described = admin.describe_transactions(names)
+        partitions = {tp for txn in described for tp in txn.partitions}
+        for name in set(names) - {txn.transactional_id for txn in described}:
             partitions.update(_find_partitions(admin, name, at))
         held: dict[TopicPartition, list[OpenTransaction]] = {tp: [] for tp in admin.led(partitions)}
-        for each in admin.open_transactions(list(held)):
-            held[_partition(each)].append(each)
-        ends = {tp: each.offset for tp, each in admin.offsets(list(held)).items()}
+        for txn in admin.open_transactions(list(held)):
+            held[_partition(txn)].append(txn)
+        ends = {tp: end.offset for tp, end in admin.offsets(list(held)).items()}
     now_ms = _now_ms()
     if output_format is Format.JSON:
         logs = [
@@ -120,14 +120,14 @@ def describe(
                 **tp._asdict(),
                 "last_stable_offset": _last_stable_offset(transactions, ends[tp]),
                 "high_watermark": ends[tp],
-                "open": [_open_row(each) for each in transactions],
+                "open": [_open_row(txn) for txn in transactions],
             }
             for tp, transactions in held.items()
         ]
-        listed = [_row(each, now_ms) for each in found]
+        listed = [_row(txn, now_ms) for txn in described]
         output.json_result(transactions=listed, partitions=logs)
         return
-    for transaction in found:
+    for transaction in described:
         output.data(_headline(transaction, now_ms))
     for tp in sorted(partitions - held.keys()):
         output.data(f"{tp}: it has no leader, or its topic was deleted")
@@ -136,12 +136,12 @@ def describe(
     columns = ["TOPIC", "PARTITION", "FIRST OFFSET", "TRANSACTIONAL ID", "STATE", "OPEN FOR",
                "PRODUCER", "EPOCH"]  # fmt: skip
     rows = [
-        [each.topic, each.partition, each.first_offset,
-         each.transaction.transactional_id if each.transaction else None,
-         each.transaction.state if each.transaction else "Hanging",
-         _open_for(_since_ms(each), now_ms), each.producer_id, each.producer_epoch]
+        [txn.topic, txn.partition, txn.first_offset,
+         txn.transaction.transactional_id if txn.transaction else None,
+         txn.transaction.state if txn.transaction else "Hanging",
+         _open_for(_since_ms(txn), now_ms), txn.producer_id, txn.producer_epoch]
         for transactions in held.values()
-        for each in transactions
+        for txn in transactions
     ]  # fmt: skip
     if rows:
         output.table(columns, rows, numbers=["PARTITION", "FIRST OFFSET", "PRODUCER", "EPOCH"])
@@ -154,8 +154,8 @@ def _row(transaction: Transaction, now_ms: int) -> dict[str, Any]:
     return asdict(transaction) | {"open_ms": open_ms, "partitions": partitions}
 
 
-def _open_row(each: OpenTransaction) -> dict[str, Any]:
-    row = asdict(each)
+def _open_row(txn: OpenTransaction) -> dict[str, Any]:
+    row = asdict(txn)
     transaction = row.pop("transaction")
     return {**row, "transactional_id": transaction.transactional_id if transaction else None}
 
@@ -168,8 +168,8 @@ def _open_for(since_ms: int | None, now_ms: int) -> str | None:
     return None if since_ms is None else duration_text(max(0, now_ms - since_ms))
 
 
-def _partition(each: OpenTransaction) -> TopicPartition:
-    return TopicPartition(each.topic, each.partition)
+def _partition(txn: OpenTransaction) -> TopicPartition:
+    return TopicPartition(txn.topic, txn.partition)
 
 
 def _headline(transaction: Transaction, now_ms: int) -> str:
@@ -206,33 +206,33 @@ def explain(
 
 
 def _last_stable_offset(transactions: Sequence[OpenTransaction], high_watermark: int) -> int:
-    return min([high_watermark, *(each.first_offset for each in transactions)])
+    return min([high_watermark, *(txn.first_offset for txn in transactions)])
 
 
-def _since_ms(each: OpenTransaction) -> int:
+def _since_ms(txn: OpenTransaction) -> int:
     """Return when the transaction began. For a hanging one, return the time of its last record,
     because nothing else is known."""
-    started_ms = each.transaction.started_ms if each.transaction is not None else None
-    return each.last_timestamp if started_ms is None else started_ms
+    started_ms = txn.transaction.started_ms if txn.transaction is not None else None
+    return txn.last_timestamp if started_ms is None else started_ms
 
 
-def _abort(each: OpenTransaction) -> str:
-    if each.transaction is not None:
-        return naming("transaction abort", each.transaction.transactional_id)
-    return naming("transaction abort", str(_partition(each)), f" --offset {each.first_offset}")
+def _abort(txn: OpenTransaction) -> str:
+    if txn.transaction is not None:
+        return naming("transaction abort", txn.transaction.transactional_id)
+    return naming("transaction abort", str(_partition(txn)), f" --offset {txn.first_offset}")
 
 
 def _find_partitions(admin: Admin, name: str, at: str) -> list[TopicPartition]:
     """Return the partitions that `TOPIC` or `TOPIC-PARTITION` names. Raises UsageError if there are
     none."""
-    topics = {each.name for each in admin.topics(internal=True)}
+    topics = {topic.name for topic in admin.topics(internal=True)}
     if topics.isdisjoint((name, name.rpartition("-")[0])):
         raise _unknown(admin, name, at)
     return find_partitions(admin, [name], at)
 
 
 def _unknown(admin: Admin, id: str, at: str) -> UsageError:
-    near = similar_names(id, [each.transactional_id for each in admin.transactions()])
+    near = similar_names(id, [txn.transactional_id for txn in admin.transactions()])
     return NotFound(
         f"there is no transactional id {id}",
         similar(id, near) or "no coordinator knows it",
@@ -282,15 +282,15 @@ def abort(
         output.tick(f"the transaction at offset {offset} of {tp} is aborted")
         return
     with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
-        found = admin.describe_transactions([name])
-        if not found:
+        transactions = admin.describe_transactions([name])
+        if not transactions:
             _find_partitions(admin, name, at)
             raise InvalidInput(
                 f"{name} is no transactional id",
                 "a transaction in a partition is named by its first offset, too",
                 f"kcluster transaction describe {name}{at}",
             )
-        [transaction] = found
+        [transaction] = transactions
         what = "and abort its transaction" if transaction.is_open else "which has no transaction"
         _confirm(f"fence the producer of {name}, {what}?", name, confirm, at)
         admin.fence_producer(name)

@@ -83,16 +83,16 @@ def group(
     no_lag = no_lag or bool(topic)
     with attached(cluster, timeout) as (running, seconds):
         if members is not None or not no_lag:
-            found = running.wait_for_group(name, 1 if members is None else members, seconds)
+            described = running.wait_for_group(name, 1 if members is None else members, seconds)
         if no_lag:
-            found = running.wait_for_no_lag(name, seconds, topics=topic or ())
+            described = running.wait_for_no_lag(name, seconds, topics=topic or ())
     count, topics = (
-        len(found.members),
-        sorted({*(topic or ()), *(p.topic for p in found.partitions)}),
+        len(described.members),
+        sorted({*(topic or ()), *(p.topic for p in described.partitions)}),
     )
     text = f"group {name} has {counted(count, 'member')}"
     text += f", and no lag in {', '.join(topics)}" * no_lag
-    _show(output_format, text, group=name, state=found.state, members=count, topics=topics)
+    _show(output_format, text, group=name, state=described.state, members=count, topics=topics)
 
 
 @app.command()
@@ -108,8 +108,8 @@ def leader(
     kcluster wait leader orders-0
     """
     with attached(cluster, timeout) as (running, seconds):
-        found = running.wait_for_leader(partition, seconds)
-    _show(output_format, f"broker {found} leads {partition}", partition=partition, leader=found)
+        id = running.wait_for_leader(partition, seconds)
+    _show(output_format, f"broker {id} leads {partition}", partition=partition, leader=id)
 
 
 @app.command()
@@ -148,7 +148,7 @@ def records(
     kcluster wait records invoices 10
     """
     with attached(cluster, timeout) as (running, seconds):
-        found = running.wait_for_records(topic, count, seconds)
+        total = running.wait_for_records(topic, count, seconds)
     _show(
-        output_format, f"topic {topic} has {counted(found, 'record')}", topic=topic, records=found
+        output_format, f"topic {topic} has {counted(total, 'record')}", topic=topic, records=total
     )

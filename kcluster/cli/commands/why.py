@@ -146,7 +146,7 @@ def _is_led(history: History) -> bool:
 
 
 def _since(returned: Iterable[ReturnedRecords], since_ms: int) -> list[ReturnedRecords]:
-    return [each for each in returned if each.last.at_ms >= since_ms]
+    return [records for records in returned if records.last.at_ms >= since_ms]
 
 
 def _print_returned(returned: Sequence[ReturnedRecords]) -> None:
@@ -171,11 +171,11 @@ def _explain_in_flight(cluster: str, group: str | None, only: Sequence[TopicPart
     from kcluster.observe.shares import full_text, repeated_text
 
     try:
-        found = in_flight(cluster, group)
+        groups = in_flight(cluster, group)
     except KclusterError as error:
         output.note(f"the records in flight are unknown: {error}")
         return
-    for name, by_partition in sorted(found.items()):
+    for name, by_partition in sorted(groups.items()):
         states = [state for tp, state in by_partition.items() if not only or tp in only]
         for text in filter(None, (repeated_text(states), full_text(states))):
             output.line(f"now in group {name}: {text}")
@@ -265,7 +265,7 @@ def _why_group(group: str, cluster: str, since_ms: int, output_format: WhyFormat
                 listing if live is not None else f"kcluster events --type group -c {cluster}",
             )
     _print_group(history, since_ms, output_format)
-    is_shared = history.returned or any(each.kind == "epoch" for each in history.entries)
+    is_shared = history.returned or any(entry.kind == "epoch" for entry in history.entries)
     if is_shared and output_format is WhyFormat.TABLE and holder(directory) is not None:
         _explain_in_flight(cluster, group, ())
     is_unfinished = history.entries and history.entries[-1].is_unfinished
@@ -306,7 +306,7 @@ def _live_groups(cluster: str) -> list[str] | None:
 
     try:
         with Admin(cluster=cluster, timeout_ms=REQUEST_MS) as admin:
-            return [each.group for each in admin.groups()]
+            return [listed.group for listed in admin.groups()]
     except KclusterError:
         return None
 

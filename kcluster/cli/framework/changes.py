@@ -77,7 +77,7 @@ def check(command: str, context: Any) -> None:
     """Raise UsageError if `command` would change a cluster through a read-only name, or if the user
     does not confirm it."""
     values = context.params
-    names = [values[each] for each in CLUSTERS.get(command, ("cluster",)) if values.get(each)]
+    names = [values[param] for param in CLUSTERS.get(command, ("cluster",)) if values.get(param)]
     if not names or only_reads(command, values):
         return
     from kcluster.supervisor_client.saved import read_saved, refuse_read_only

@@ -35,13 +35,15 @@ def run(words: list[str]) -> int:
     if words[-1] == "=":
         words[-1] = ""
     # It passes group:billing as three words, too, and replaces only what follows the last colon.
-    kept = 0
+    prefix_length = 0
     while len(words) > 1 and (words[-2] == ":" or words[-1].startswith(":")):
         words[-2:] = [words[-2] + words[-1]]
-        kept = words[-1].rindex(":") + 1
+        prefix_length = words[-1].rindex(":") + 1
     with contextlib.suppress(Exception):
         for word, about in dict(_candidates(own_names(words[:-1]), words[-1])).items():
-            sys.stdout.write(f"{word[kept:]}\t{about}\n" if about else f"{word[kept:]}\n")
+            sys.stdout.write(
+                f"{word[prefix_length:]}\t{about}\n" if about else f"{word[prefix_length:]}\n"
+            )
     return 0
 
 
@@ -53,12 +55,12 @@ def _candidates(before: Sequence[str], current: str) -> Candidates:
         return
     command = next((word for word in before if not word.startswith("-")), "")
     if not command:
-        found: Candidates = ((name, "") for name in (*COMMANDS, "--help") if name not in HIDDEN)
+        options: Candidates = ((name, "") for name in (*COMMANDS, "--help") if name not in HIDDEN)
     elif command in COMMANDS:
-        found = _of_command(command, before, current)
+        options = _of_command(command, before, current)
     else:
         return
-    yield from ((word, about) for word, about in found if word.startswith(current))
+    yield from ((word, about) for word, about in options if word.startswith(current))
 
 
 def _of_command(name: str, before: Sequence[str], current: str) -> Candidates:
@@ -80,7 +82,7 @@ def _of_command(name: str, before: Sequence[str], current: str) -> Candidates:
     options = {flag: param for param in command.params for flag in param.opts if flag[:1] == "-"}
     arguments = [param for param in command.params if param.param_type_name == "argument"]
     pending: Any = None
-    given = 0
+    argument_count = 0
     for word in rest:
         if pending is not None:
             pending = None
@@ -88,7 +90,7 @@ def _of_command(name: str, before: Sequence[str], current: str) -> Candidates:
             option = options.get(word)
             pending = option if option is not None and not option.is_flag else None
         else:
-            given += 1
+            argument_count += 1
     if pending is not None:
         yield from _values(pending, path, before, current)
     elif current.startswith("-"):
@@ -96,8 +98,8 @@ def _of_command(name: str, before: Sequence[str], current: str) -> Candidates:
             yield flag, (option.help or "").rstrip(".")
         yield "--help", "Show this command's help"
     elif arguments:
-        argument = arguments[min(given, len(arguments) - 1)]
-        if given < len(arguments) or argument.nargs < 0:
+        argument = arguments[min(argument_count, len(arguments) - 1)]
+        if argument_count < len(arguments) or argument.nargs < 0:
             yield from _values(argument, path, before, current)
 
 
@@ -180,7 +182,7 @@ def _brokers(cluster: str) -> Candidates:
 
 def _links(cluster: str) -> Candidates:
     brokers = [id for id, _ in _brokers(cluster)]
-    yield from ((f"{one}-{other}", "") for one, other in combinations(brokers, 2))
+    yield from ((f"{first}-{other}", "") for first, other in combinations(brokers, 2))
     yield from ((f"{id}-{name}", "") for id in brokers for name in CONTROLLER_NAMES)
 
 

@@ -29,10 +29,10 @@ _given_for_registry: dict[str, Any] = {}
 
 
 def _note(param: typer.CallbackParam, value: Any) -> None:
-    given = _given_for_registry if str(param.name).startswith("registry") else _given
-    given.pop(str(param.name), None)
+    values = _given_for_registry if str(param.name).startswith("registry") else _given
+    values.pop(str(param.name), None)
     if value:
-        given[str(param.name)] = value
+        values[str(param.name)] = value
 
 
 def forget_files() -> None:
@@ -237,12 +237,12 @@ def side(
 def _named_registry(given: Mapping[str, Any], file: str) -> RegistryClient | None:
     """Return the registry that the options in `given` or the properties `file` name, if any."""
     settings = _settings(file) if file else {}
-    own = settings.get("schema.registry.url", "").strip()
-    if "registry" not in given and not own:
+    file_url = settings.get("schema.registry.url", "").strip()
+    if "registry" not in given and not file_url:
         return None
     from kcluster.cli.framework.registry_options import named
 
-    return named(given, own, settings, file)
+    return named(given, file_url, settings, file)
 
 
 def _save(new: NewName, cluster: str, to: Target, url: str | None) -> None:
@@ -311,7 +311,9 @@ def _saved_values(name: str, *, of_registry: bool = False) -> dict[str, Any]:
 
     saved = read_saved(name)
     values = {} if saved is None else saved.options()
-    return {key: each for key, each in values.items() if key.startswith("registry") == of_registry}
+    return {
+        key: value for key, value in values.items() if key.startswith("registry") == of_registry
+    }
 
 
 @functools.cache

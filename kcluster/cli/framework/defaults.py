@@ -115,54 +115,54 @@ def _setting(key: str, *config: str) -> str:
 
 def _command_defaults(command: Any, path: Keys, values: Values) -> dict[str, Any]:
     if hasattr(command, "commands"):
-        for given, (_, file) in values.items():
-            is_below = given[: len(path)] == path
+        for keys_in_file, (_, file) in values.items():
+            is_below = keys_in_file[: len(path)] == path
             if is_below and (
-                len(given) < len(path) + 2 or given[len(path)] not in command.commands
+                len(keys_in_file) < len(path) + 2 or keys_in_file[len(path)] not in command.commands
             ):
-                _unknown(given, len(path), file, list(command.commands))
+                _unknown(keys_in_file, len(path), file, list(command.commands))
         return {
             name: _command_defaults(below, (*path, name), values)
             for name, below in command.commands.items()
         }
     known = options_by_key(command)
-    found: dict[str, Any] = {}
+    result: dict[str, Any] = {}
     pairs: list[str] = []
     of_project = {_setting(*keys[1:]) for keys in values if keys[0] == "brokers" and keys[1:]}
-    for given, (value, file) in values.items():
-        if given[: len(path)] != path:
+    for keys_in_file, (value, file) in values.items():
+        if keys_in_file[: len(path)] != path:
             continue
-        name, *rest = (part.replace("_", "-") for part in given[len(path) :])
+        name, *rest = (part.replace("_", "-") for part in keys_in_file[len(path) :])
         is_overridable = of_project and file == user_file() and name in IN_BROKERS_TABLE
         if is_overridable and _setting(IN_BROKERS_TABLE[name], *rest) in of_project:
             continue
         if name == OPTIONS and OPTIONS in known and rest:
-            pairs.append(f"{'.'.join(given[len(path) + 1 :])}={value_text(value)}")
+            pairs.append(f"{'.'.join(keys_in_file[len(path) + 1 :])}={value_text(value)}")
         elif name in ONLY_ON_COMMAND_LINE and name in known:
-            raise InvalidInput(f"{file}: {'.'.join(given)} can only be set on the command line",
+            raise InvalidInput(f"{file}: {'.'.join(keys_in_file)} can only be set on the command line",
                              "it deletes data", f"kcluster {path[0]} --help")  # fmt: skip
         elif rest or name not in known or name == OPTIONS:
-            _unknown(given, len(path), file, list(known))
+            _unknown(keys_in_file, len(path), file, list(known))
         else:
-            found[known[name].name] = _converted(known[name], given, value, file)
+            result[known[name].name] = _converted(known[name], keys_in_file, value, file)
     if pairs:
-        found[known[OPTIONS].name] = pairs
+        result[known[OPTIONS].name] = pairs
     if (CLUSTER,) in values and CLUSTER in known:
         value, file = values[CLUSTER,]
         for_all = _converted(known[CLUSTER], (CLUSTER,), value, file)
         # The table of a command wins, but that of the user's file not against the project's file.
-        if CLUSTER not in found or values[*path, CLUSTER][1] == user_file() != file:
-            found[CLUSTER] = for_all
-    return found
+        if CLUSTER not in result or values[*path, CLUSTER][1] == user_file() != file:
+            result[CLUSTER] = for_all
+    return result
 
 
 def in_file(file: Path, command: str) -> dict[str, str]:
     """Return the values that one file has for a command such as "topic delete", by their keys. This
     includes values that another file overrides."""
     path, values = tuple(command.split()), dict(flat_values(_parsed(file)))
-    found = {CLUSTER: values[CLUSTER,]} if (CLUSTER,) in values else {}
-    found |= {keys[-1]: value for keys, value in values.items() if keys[:-1] == path}
-    return {key.replace("_", "-"): value_text(value) for key, value in found.items()}
+    result = {CLUSTER: values[CLUSTER,]} if (CLUSTER,) in values else {}
+    result |= {keys[-1]: value for keys, value in values.items() if keys[:-1] == path}
+    return {key.replace("_", "-"): value_text(value) for key, value in result.items()}
 
 
 def options_by_key(command: Any) -> dict[str, Any]:
@@ -195,9 +195,9 @@ def _converted(param: Any, path: Keys, value: Any, file: Path) -> Any:
     else:
         try:
             several = value if param.multiple else [value]
-            for each in several:
-                parameters.reader(param).read(value_text(each))
-            return [value_text(each) for each in several] if param.multiple else value_text(value)
+            for item in several:
+                parameters.reader(param).read(value_text(item))
+            return [value_text(item) for item in several] if param.multiple else value_text(value)
         except parameters.ClickException as error:
             why = error.message
     raise InvalidInput(

@@ -74,7 +74,7 @@ def refusing(
         if topic and error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED:
             what = f"access to topic {topic} is denied"
         if admin is not None and error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-            why = similar(topic, [each.name for each in admin.topics(internal=True)]) or why
+            why = similar(topic, [t.name for t in admin.topics(internal=True)]) or why
         advice = hint if isinstance(hint, str) else hint(error)
         raise refusal(what, ApiError(error.code, why), advice) from None
 
@@ -136,7 +136,7 @@ def find_partitions(admin: Admin, texts: Sequence[str], at: str = "") -> list[To
     for text in texts:
         name, _, index = text.rpartition("-")
         if text in counts:
-            partitions.update(TopicPartition(text, each) for each in range(counts[text]))
+            partitions.update(TopicPartition(text, number) for number in range(counts[text]))
         elif name not in counts or not index.isdecimal():
             error = ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, similar(text, counts))
             raise refusal(f"there is no topic {text}", error, f"kcluster topic ls{at}")

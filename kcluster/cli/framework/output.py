@@ -162,7 +162,7 @@ def error(problem: KclusterError) -> None:
     _first_error = _first_error or problem
     if isinstance(problem, UsageError):
         why = problem.why.split("\n")
-        why = [f"  {each}" for each in why] if why[1:] else why
+        why = [f"  {part}" for part in why] if why[1:] else why
         lines = [f"error: {problem.what}", *why, problem.hint and f"try: {problem.hint}"]
     elif isinstance(problem, ApiError):
         lines = [f"error: {problem.message or problem.code.name}", problem.code.name]
@@ -185,13 +185,13 @@ def table(
     Columns in `numbers` are aligned to the right. With `is_whole`, no cell is cut off on a narrow
     terminal.
     """
-    made = make_table(columns, rows, numbers=numbers)
+    layout = make_table(columns, rows, numbers=numbers)
     is_terminal = sys.stdout.isatty()
     if _has_colour(sys.stdout) or not is_terminal:
         import shutil
 
         width = WIDE if is_whole or not is_terminal else shutil.get_terminal_size().columns
-        text = made.text(width, has_styles=is_terminal)
+        text = layout.text(width, has_styles=is_terminal)
         if text is not None:
             sys.stdout.write(text)
             sys.stdout.flush()
@@ -200,7 +200,7 @@ def table(
     if is_whole:
         drawn_on.width = WIDE
         drawn_on.soft_wrap = True
-    drawn_on.print(made)
+    drawn_on.print(layout)
 
 
 def make_table(

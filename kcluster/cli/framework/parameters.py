@@ -104,7 +104,7 @@ class Reader:
         param = self._param
         value: Any
         if param.multiple or param.nargs == -1:
-            value = tuple(self.read(each, context) for each in given or ())
+            value = tuple(self.read(item, context) for item in given or ())
         else:
             value = None if given is None else self.read(given, context)
         if param.required and value in (None, ()):
@@ -124,8 +124,8 @@ class Reader:
 
 def reader(param: Any) -> Reader:
     """Return the object that parses the values of a command's parameter."""
-    found: Reader = param.process_value
-    return found
+    parser: Reader = param.process_value
+    return parser
 
 
 def source_of(context: Any, name: str) -> str:
@@ -150,7 +150,7 @@ callbacks of these options get their values."""
 def make(app: typer.Typer, additions: Additions) -> Any:
     """Make the command, or the group of commands, of a Typer app."""
     command = typer.main.get_command(app)
-    _prepare(command, [(name, each, _options(each)) for name, each in additions.items()])
+    _prepare(command, [(name, func, _options(func)) for name, func in additions.items()])
     return command
 
 
@@ -192,8 +192,10 @@ def overrule(command: Any, choose: Callable[[Any, dict[str, Any]], Container[str
     def consume(param: Any, context: Any, parsed: Any) -> tuple[Any, Any]:
         key = "kcluster.overruled"
         if key not in context.meta:
-            found = {name: each(context, parsed) for name, each in consumers.items()}
-            typed = {name: value for name, (value, source) in found.items() if source.name == TYPED}
+            values = {name: consumer(context, parsed) for name, consumer in consumers.items()}
+            typed = {
+                name: value for name, (value, source) in values.items() if source.name == TYPED
+            }
             context.meta[key] = choose(context, typed)
         value, source = consumers[param.name](context, parsed)
         if param.name in context.meta[key]:
@@ -218,8 +220,8 @@ def precede(command: Any, step: Callable[[Any], None]) -> None:
 def _options(function: Callable[..., None]) -> list[Any]:
     app = typer.Typer(add_completion=False)
     app.command()(function)
-    found: list[Any] = typer.main.get_command(app).params
-    return found
+    params: list[Any] = typer.main.get_command(app).params
+    return params
 
 
 def _prepare(
@@ -275,7 +277,7 @@ def _show(param: Any) -> None:
 @functools.cache
 def _declarations(function: Callable[..., Any]) -> dict[str, Declared]:
     """Return the declaration of each parameter of a command's function."""
-    found = {}
+    declarations = {}
     kinds = typing.get_type_hints(function, include_extras=True)
     for name, param in inspect.signature(function).parameters.items():
         kind, info = kinds[name], param.default
@@ -286,8 +288,8 @@ def _declarations(function: Callable[..., Any]) -> dict[str, Declared]:
         if typing.get_origin(kind) is list:
             (kind,) = typing.get_args(kind)
         bounds = getattr(info, "min", None), getattr(info, "max", None)
-        found[name] = Declared(kind, *bounds, getattr(info, "help", None) or "")
-    return found
+        declarations[name] = Declared(kind, *bounds, getattr(info, "help", None) or "")
+    return declarations
 
 
 def _read(value: Any, declared: Declared, metavar: str | None) -> Any:

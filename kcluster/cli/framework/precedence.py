@@ -107,7 +107,7 @@ def overruled(command: str, context: Any, typed: Mapping[str, Any]) -> set[str]:
             unused |= set() if name in unused else _later(given, name, others)
     # Users expect that one name or address replaces another, so only the rest is listed.
     listed = unused - {"cluster", "bootstrap", "source", "target"}
-    context.meta[_NOTES] = [each.origin for name, each in given.items() if name in listed]
+    context.meta[_NOTES] = [option.origin for name, option in given.items() if name in listed]
     return unused
 
 
@@ -152,25 +152,29 @@ def _options(command: str, context: Any, typed: Mapping[str, Any]) -> Options:
 def _later(given: Options, name: str, others: tuple[str, ...]) -> set[str]:
     """Return those options in `others` whose source has lower precedence than that of `name`."""
     first = given.get(name)
-    return {each for each in others if first and each in given and given[each].place < first.place}
+    return {
+        other for other in others if first and other in given and given[other].place < first.place
+    }
 
 
 def _of_choice(given: Options, choice: Choice) -> set[str]:
     """Return the parameters of `choice` that the three rules of this module leave unused."""
-    own = {n: given[n] for n in (*choice.names, choice.file, *choice.dependents) if n in given}
-    if len({each.place for each in own.values()}) < 2:
+    options = {n: given[n] for n in (*choice.names, choice.file, *choice.dependents) if n in given}
+    if len({option.place for option in options.values()}) < 2:
         return set()
-    named = [each for place in given.maps for each in _named(place, choice)]
+    named = [option for place in given.maps for option in _named(place, choice)]
     # A properties file that another one overrides chooses no cluster.
-    visible = ({n: each for n, each in place.items() if each is given[n]} for place in given.maps)
-    chosen = next((each for place in visible for each in _named(place, choice)), None)
+    visible = (
+        {n: option for n, option in place.items() if option is given[n]} for place in given.maps
+    )
+    chosen = next((option for place in visible for option in _named(place, choice)), None)
     if chosen is None:
         return set()
 
     def applies(name: str, place: Place) -> bool:
         from kcluster.supervisor_client.find import is_saved
 
-        intended = next((each.value for each in named if each.place <= place), None)
+        intended = next((option.value for option in named if option.place <= place), None)
         is_local = intended is not None and ":" not in intended and not is_saved(intended)
         if intended is not None and not (is_local and ":" in chosen.value):
             return not set(intended.split(",")).isdisjoint(chosen.value.split(","))
@@ -180,8 +184,8 @@ def _of_choice(given: Options, choice: Choice) -> set[str]:
 
     return {
         name
-        for name, each in own.items()
-        if each.place < chosen.place and (name in choice.names or not applies(name, each.place))
+        for name, option in options.items()
+        if option.place < chosen.place and (name in choice.names or not applies(name, option.place))
     }
 
 

@@ -62,15 +62,15 @@ def _with_options(security: ClientSecurity, given: Mapping[str, Any]) -> ClientS
 
 
 def _from_file(settings: Mapping[str, str], file: str) -> ClientSecurity:
-    own = {name: value for name, value in settings.items() if name.startswith("basic.auth.")}
-    own |= {n.removeprefix(PREFIX): v for n, v in settings.items() if n.startswith(PREFIX)}
-    tls = {name: value for name, value in own.items() if name.startswith("ssl.")}
+    configs = {name: value for name, value in settings.items() if name.startswith("basic.auth.")}
+    configs |= {n.removeprefix(PREFIX): v for n, v in settings.items() if n.startswith(PREFIX)}
+    tls = {name: value for name, value in configs.items() if name.startswith("ssl.")}
     security = properties.security({"security.protocol": "SSL", **tls}, file)
-    source = own.get("basic.auth.credentials.source", "").strip().upper()
+    source = configs.get("basic.auth.credentials.source", "").strip().upper()
     if source == "SASL_INHERIT":
         kafka = properties.security(settings, file)
         return replace(security, user=kafka.user, password=kafka.password)
-    user, _, password = own.get("basic.auth.user.info", "").strip().partition(":")
+    user, _, password = configs.get("basic.auth.user.info", "").strip().partition(":")
     if source == "URL" or not (user or password):
         return security
     if not (user and password):

@@ -79,7 +79,7 @@ def following(*, has_children: bool = False) -> Iterator[None]:
                     _signal_main_thread(signal.SIGTERM)
                 return
 
-    numbers = [each for each in ENDING_SIGNALS if signal.getsignal(each) is not signal.SIG_IGN]
+    numbers = [sig for sig in ENDING_SIGNALS if signal.getsignal(sig) is not signal.SIG_IGN]
     try:
         with handling(numbers, interrupt):
             if is_terminal:

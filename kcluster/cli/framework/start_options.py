@@ -141,15 +141,15 @@ Schemas = Annotated[
 def cluster_arguments(context: typer.Context) -> dict[str, Any]:
     """Return the arguments for `Cluster`, from the options that `up`, `run` and `test-app`
     share."""
-    given = context.params
-    registry = has_registry(context, given["schema_registry"], given["schemas"])
+    params = context.params
+    registry = has_registry(context, params["schema_registry"], params["schemas"])
     example = f"kcluster {context.info_name} --racks a,b,c"
     plain = "brokers", "port", "host", "advertise", "first_id", "like_kafka", "tls", "auth", "acls"
-    return {name: given[name] for name in plain} | {
-        "config": settings(given["config"]),
-        "racks": None if given["racks"] is None else rack_names(given["racks"], example),
+    return {name: params[name] for name in plain} | {
+        "config": settings(params["config"]),
+        "racks": None if params["racks"] is None else rack_names(params["racks"], example),
         "schema_registry": registry,
-        "schemas": given["schemas"] if registry else None,
+        "schemas": params["schemas"] if registry else None,
     }
 
 

@@ -86,11 +86,11 @@ class Commands(NamedTuple):
     """The click group of all commands."""
 
     def find(self, words: Words) -> CommandMatch:
-        found = CommandMatch(self.root, [], words)
-        while found.is_group and found.rest and found.rest[0] in found.command.commands:
-            word, *rest = found.rest
-            found = CommandMatch(found.command.commands[word], [*found.name, word], rest)
-        return found
+        match = CommandMatch(self.root, [], words)
+        while match.is_group and match.rest and match.rest[0] in match.command.commands:
+            word, *rest = match.rest
+            match = CommandMatch(match.command.commands[word], [*match.name, word], rest)
+        return match
 
     def accepts(self, words: Words) -> bool:
         """Whether a command line is valid, and does more than print help."""
@@ -98,20 +98,20 @@ class Commands(NamedTuple):
         if found.is_group or not {"-h", "--help"}.isdisjoint(rest):
             return False
         try:
-            given = command.make_context(command.name, rest).params
-            process_ids(given.get("ids") or given.get("id", "").split(), ())
+            params = command.make_context(command.name, rest).params
+            process_ids(params.get("ids") or params.get("id", "").split(), ())
         except (ClickException, UsageError):
             return False
         needed = NEEDED.get(" ".join(name))
-        return needed is None or any(given[name] for name in needed)
+        return needed is None or any(params[name] for name in needed)
 
     def suggested(self, candidates: Sequence[Candidate]) -> Words:
         """Return the first candidate that is valid, if necessary with renamed options or with
         example arguments. If none is, return the command line for the help of the first one."""
         for name, rest, tail in candidates:
-            own = renamed(tail, self.find(name).command)
+            corrected = renamed(tail, self.find(name).command)
             example = EXAMPLES.get(" ".join(name), "").split()
-            for options in (tail, own, [*own, *example]):
+            for options in (tail, corrected, [*corrected, *example]):
                 is_named = rest or options or " ".join(name) not in DELETING
                 if is_named and self.accepts([*name, *rest, *options]):
                     return [*name, *rest, *options]
@@ -351,12 +351,12 @@ def _confirmed(name: Words, rest: Words, context: Any) -> Words:
     """Return the command line with `--confirm NAME` in place of an option such as --yes."""
     rest = [word for word in rest if word not in CONFIRMING]
     try:
-        given = context.command.make_context(name[-1], list(rest), context.parent).params
+        params = context.command.make_context(name[-1], list(rest), context.parent).params
     except (ClickException, UsageError):
         return [*name, "--help"]
-    if given["confirm"] is not None:
+    if params["confirm"] is not None:
         return [*name, *rest]
-    return [*name, "--confirm", given.get("name", given["cluster"]), *rest]
+    return [*name, "--confirm", params.get("name", params["cluster"]), *rest]
 
 
 def _without_authentication(words: Sequence[str], command: Any) -> Words:

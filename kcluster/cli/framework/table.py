@@ -35,7 +35,7 @@ class Table:
         is_plain = all(text.isascii() and text.isprintable() for line in lines for text, _ in line)
         if not is_plain or sum(widths) + GAP * (len(widths) - 1) > width:
             return None
-        aligned = [str.rjust if each in self.numbers else str.ljust for each in self.columns]
+        aligned = [str.rjust if name in self.numbers else str.ljust for name in self.columns]
         gaps = [" " * GAP] * (len(widths) - 1) + ["\n"]
         return [
             cell

@@ -38,11 +38,11 @@ def masking(
                 output.warning(line)
 
     def judge(doubts: list[Doubt], what: str, *, is_strict: bool = strict is not False) -> None:
-        if refusals := [each for each in doubts if each.is_mistake or is_strict]:
-            why = "\n".join(f"{each.topic}: {each.text}" for each in refusals)
-            hints = (each.hint for each in refusals if each.hint)
+        if refusals := [doubt for doubt in doubts if doubt.is_mistake or is_strict]:
+            why = "\n".join(f"{doubt.topic}: {doubt.text}" for doubt in refusals)
+            hints = (doubt.hint for doubt in refusals if doubt.hint)
             raise _refusal(what, why, next(hints, "--no-strict, which makes this a warning"))
-        warn((each.topic, each.text) for each in doubts)
+        warn((doubt.topic, doubt.text) for doubt in doubts)
 
     def one(consumed: ConsumerRecord) -> ConsumerRecord:
         change = masks.for_topic(consumed.topic)
@@ -61,7 +61,7 @@ def masking(
 
     with admin_for(source.brokers) as admin:
         here = admin.topics(internal=True)
-    names = [each.name for each in named_topics(source, topics, here)]
+    names = [topic.name for topic in named_topics(source, topics, here)]
     # A rule that finds its field only in the oldest records proves nothing about later ones.
     selection = Selection(last=None if start.place is Place.START else 1)
     tasks = [TopicTask(name, selection, masks.for_topic(name)) for name in names]
@@ -69,7 +69,7 @@ def masking(
         reader.sample(masks.try_record)  # This only reads, so it needs no other target.
     for line in masks.lines():
         output.note(line)
-    tables = list(masks.table_doubts([each.name for each in here], names))
+    tables = list(masks.table_doubts([topic.name for topic in here], names))
     judge(tables, "no record was printed", is_strict=bool(strict))
     judge(masks.doubts(names), "no record was printed")
     warn((name, masks.twins(name)) for name in names)

@@ -55,10 +55,10 @@ def prepare(
 ) -> None:
     """Print which topics are missing. With --from, set where the group begins if it is new."""
     with admin_of(cluster, bootstrap) as admin:
-        reading.check_topics(lambda: [each.name for each in admin.topics(internal=True)])
+        reading.check_topics(lambda: [topic.name for topic in admin.topics(internal=True)])
         if not has_start:
             return
-        kinds = [each.type for each in admin.groups() if each.group == group]
+        kinds = [entry.type for entry in admin.groups() if entry.group == group]
         if not kinds:
             begin = "earliest" if reading.position.place is Place.START else "latest"
             admin.alter_configs(group, {OFFSET_RESET: begin}, kind="group")

@@ -32,20 +32,20 @@ def show_plan(plan: Plan, source: str, target: str, request: Request) -> None:
     output.data(f"{counted(len(plan.topics), 'topic')} from {source} to {target}{only}")
     rows = [
         [
-            each.name,
-            "exists" if each.partitions_before else "new",
-            each.partitions,
-            each.replicas if each.replicas > 0 else None,
-            f"{each.offsets:,}",
-            " ".join(f"{name}={value}" for name, value in each.settings.items()) or None,
+            topic.name,
+            "exists" if topic.partitions_before else "new",
+            topic.partitions,
+            topic.replicas if topic.replicas > 0 else None,
+            f"{topic.offsets:,}",
+            " ".join(f"{name}={value}" for name, value in topic.settings.items()) or None,
         ]
-        for each in plan.topics
+        for topic in plan.topics
     ]
     if rows:
         columns = ["TOPIC", "IN TARGET", "PARTITIONS", "REPLICAS", "OFFSETS", "SETTINGS"]
         output.table(columns, rows, numbers=columns[2:5], is_whole=True)
     lines = [*plan.schemas, *plan.masks]
-    if not any(each.subject == "groups" for each in plan.notes):
+    if not any(note.subject == "groups" for note in plan.notes):
         none = "this user sees none that has offsets in these topics"
         lines.append(f"Groups: {_some(plan.groups) or none}.")
     if plan.acls is not None:
@@ -58,21 +58,21 @@ def show_plan(plan: Plan, source: str, target: str, request: Request) -> None:
 
 def note_warnings(plan: Plan) -> None:
     """Print the warnings before the first write, where the plan itself is printed last, as JSON."""
-    for each in _warnings(plan):
-        output.note(f"warning: {each.subject}: {each.text}")
+    for problem in _warnings(plan):
+        output.note(f"warning: {problem.subject}: {problem.text}")
 
 
 def _warnings(plan: Plan) -> list[Problem]:
     topics: dict[str, list[str]] = {}
-    for each in plan.topics:
-        for text in each.notes:
-            topics.setdefault(text, []).append(each.name)
+    for topic in plan.topics:
+        for text in topic.notes:
+            topics.setdefault(text, []).append(topic.name)
     joined = [Problem(_some(names), text) for text, names in topics.items()]
     return [*joined, *plan.notes, *_users(plan)]
 
 
 def refusal(plan: Plan) -> UsageError:
-    subjects = _some(list(dict.fromkeys(each.subject for each in plan.refusals)))
+    subjects = _some(list(dict.fromkeys(problem.subject for problem in plan.refusals)))
     return UsageError("nothing was copied", printable(f"the plan refuses {subjects}"))
 
 
@@ -82,18 +82,18 @@ def show_result(plan: Plan, result: Result) -> None:
     if not result.is_complete:
         _show("warning", result.notes)
         return
-    if same := [each.name for each in result.groups if not each.note]:
+    if same := [group.name for group in result.groups if not group.note]:
         _show("ok", [Problem("groups", f"go on at the same records: {_some(same)}")])
-    noted = [each for each in result.groups if each.note and not each.is_missing]
-    _show("warning", [Problem(f"group {each.name}", each.note) for each in noted])
-    if plan.acls and not any(each.subject == "ACLs" for each in result.differences):
+    noted = [group for group in result.groups if group.note and not group.is_missing]
+    _show("warning", [Problem(f"group {group.name}", group.note) for group in noted])
+    if plan.acls and not any(problem.subject == "ACLs" for problem in result.differences):
         output.finding("ok", "ACLs", f"{plan.acls:,} copied")
     _show("warning", [*result.notes, *_users(plan)])
     _show("wrong", result.differences)
     if not plan.topics:
         output.finding("warning", "comparison", "nothing was compared, as there is no topic")
     elif not result.differences:
-        partitions = counted(sum(each.partitions for each in plan.topics), "partition")
+        partitions = counted(sum(topic.partitions for topic in plan.topics), "partition")
         output.finding("ok", "comparison", f"no difference in {partitions}")
 
 
@@ -103,8 +103,8 @@ def _users(plan: Plan) -> list[Problem]:
 
 
 def _show(verdict: str, problems: Iterable[Problem]) -> None:
-    for each in problems:
-        output.finding(verdict, each.subject, each.text, each.hint)
+    for problem in problems:
+        output.finding(verdict, problem.subject, problem.text, problem.hint)
 
 
 def _some(names: Sequence[str]) -> str:

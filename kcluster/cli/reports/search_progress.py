@@ -125,8 +125,8 @@ class Grep:
 
     def _summary(self) -> str:
         progress = self._progress.values()
-        done = sum(each.next_offset - each.begin_offset for each in progress) - self._deleted
-        total = sum(each.end_offset - each.begin_offset for each in progress) - self._deleted
+        done = sum(p.next_offset - p.begin_offset for p in progress) - self._deleted
+        total = sum(p.end_offset - p.begin_offset for p in progress) - self._deleted
         searched = f"{done:,} of {total:,} offsets ({100 * done // max(1, total)}%)"
         if done == total:
             searched = counted(done, "offset")

@@ -32,24 +32,24 @@ def print_configs(kind: str, name: str, configs: Iterable[Config], output_format
     "group"."""
     rows = [
         {
-            "name": each.name,
-            "value": each.value,
-            "source": SOURCES.get(each.source, each.source),
-            "documentation": each.documentation,
+            "name": config.name,
+            "value": config.value,
+            "source": SOURCES.get(config.source, config.source),
+            "documentation": config.documentation,
         }
-        for each in configs
+        for config in configs
     ]
     if output_format is Format.JSON:
         output.json_result(**{kind: name}, configs=rows)
         return
     # The settings of the topic or group itself come first, because users mostly look for them.
     rows.sort(key=lambda row: row["source"] != kind)
-    shown = ["name", "value", "source"]
+    keys = ["name", "value", "source"]
     columns = ["CONFIG", "VALUE", "FROM"]
     if output_format is Format.WIDE:
-        shown.append("documentation")
+        keys.append("documentation")
         columns.append("DESCRIPTION")
-    output.table(columns, [[row[key] for key in shown] for row in rows])
+    output.table(columns, [[row[key] for key in keys] for row in rows])
 
 
 def alter_configs(
@@ -98,7 +98,7 @@ def _corrections(
     from difflib import get_close_matches
 
     key = re.sub("[-_]", ".", key.lower())
-    key = next((name for name, each in known.items() if each.synonym == key), key)
+    key = next((name for name, spec in known.items() if spec.synonym == key), key)
     stem, _, unit = key.removeprefix("log.").rpartition(".")
     if unit in TIME_UNITS and value.isdecimal():
         key, value = f"{stem}.ms", value + TIME_UNITS[unit]

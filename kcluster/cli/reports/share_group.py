@@ -34,25 +34,27 @@ def in_flight(cluster: str, group: str | None = None) -> dict[str, InFlight]:
 def dead_letters(cluster: str, group: str, states: InFlight) -> list[DeadLetters]:
     """Return the dead letters of a group's archived records that the event journal has, the oldest
     first. The journal is read only for a group that has a dead-letter topic."""
-    if not any(each.dead_letter_topic for each in states.values()):
+    if not any(state.dead_letter_topic for state in states.values()):
         return []
     from kcluster.observe import rebalances, redeliveries
     from kcluster.processes.datadir.journal import read_events
 
     events = read_events(locate(cluster) / "logs")
-    return redeliveries.dead_letters(each for each in events if rebalances.is_about(each, group))
+    return redeliveries.dead_letters(event for event in events if rebalances.is_about(event, group))
 
 
 def print_dead_letters(cluster: str, group: str, states: InFlight, *, is_wide: bool) -> None:
-    topic = max((each.dead_letter_topic for each in states.values()), default="")
+    topic = max((state.dead_letter_topic for state in states.values()), default="")
     if not topic:
         return
     output.data("")
     output.line(f"dead-letter topic: {topic}")
     letters = dead_letters(cluster, group, states)
     shown = letters if is_wide else letters[-RANGES_SHOWN:]
-    for each in shown:
-        output.line(f"{clock(each.at_ms)}  {each.topic}-{each.partition} {letters_text(each)}")
+    for letter in shown:
+        output.line(
+            f"{clock(letter.at_ms)}  {letter.topic}-{letter.partition} {letters_text(letter)}"
+        )
     if left_out := len(letters) - len(shown):
         output.note(f"and {counted(left_out, 'earlier range')}; -o wide shows them")
     if len(letters) >= SHOWN:
@@ -67,7 +69,7 @@ def warn_of_lost_letters(admin: Admin, topic: str) -> None:
     except ApiError as error:
         output.note(f"the dead-letter topic was not checked: {error}")
         return
-    values = {each.name: each.value or "" for each in broker}
+    values = {config.name: config.value or "" for config in broker}
     if reason := objection(topic, is_enabled, lambda name: values.get(name, "")):
         output.warning(f"dead letters to {topic} will be lost, because {reason}")
 
@@ -76,7 +78,7 @@ def _takes_dead_letters(admin: Admin, topic: str) -> bool | None:
     """Return whether the topic is enabled for dead letters, or None if it does not exist. Raises
     ApiError for any other error, for example when ACLs hide the topic."""
     try:
-        return any((each.name, each.value) == (ENABLED, "true") for each in admin.configs(topic))
+        return any((c.name, c.value) == (ENABLED, "true") for c in admin.configs(topic))
     except ApiError as error:
         if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             return None
@@ -87,14 +89,14 @@ def print_partitions(group: Group, states: InFlight | None, *, is_wide: bool) ->
     """Print the start offsets, and the records in flight. `states` is None for a cluster that is
     not of this machine."""
     rows = []
-    for each in group.partitions:
-        tp = TopicPartition(each.topic, each.partition)
+    for partition in group.partitions:
+        tp = TopicPartition(partition.topic, partition.partition)
         state = (states or {}).get(tp)
         names = [
             member_name(m.member, m.client_id, None) for m in group.members if tp in m.partitions
         ]
         rows.append([
-            *tp, each.committed, each.log_end, each.lag,
+            *tp, partition.committed, partition.log_end, partition.lag,
             None if state is None else shares.count(state.ranges),
             first_names(names, len(names) if is_wide else 1) or None,
         ])  # fmt: skip
@@ -113,10 +115,10 @@ def _print_ranges(states: InFlight, *, is_wide: bool) -> None:
         shown = ranges if is_wide else ranges[:RANGES_SHOWN]
         left_out += len(ranges) - len(shown)
         rows += [
-            [str(tp), range_text(each.first_offset, each.last_offset), each.state,
-             f"{each.delivery_count} of {state.delivery_limit}", shares.holder(each) or None,
-             duration_text(each.lock_left_ms) if each.state == shares.ACQUIRED else None]
-            for each in shown
+            [str(tp), range_text(span.first_offset, span.last_offset), span.state,
+             f"{span.delivery_count} of {state.delivery_limit}", shares.holder(span) or None,
+             duration_text(span.lock_left_ms) if span.state == shares.ACQUIRED else None]
+            for span in shown
         ]  # fmt: skip
     if rows:
         output.data("")

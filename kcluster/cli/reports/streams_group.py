@@ -12,14 +12,14 @@ from kcluster.client_core.results import Group, Tasks
 def print_tasks(group: Group) -> None:
     """Print the tasks of each member. The threads of a process are listed together."""
     rows = []
-    for each in sorted(group.members, key=lambda member: member.process_id or ""):
-        own, target = each.tasks or Tasks(), each.target_tasks or Tasks()
+    for thread in sorted(group.members, key=lambda member: member.process_id or ""):
+        current, target = thread.tasks or Tasks(), thread.target_tasks or Tasks()
         rows.append({
-            "PROCESS": process_name(each.process_id), "MEMBER": each.member,
-            "INSTANCE": each.instance_id, "HOST": each.host, "EPOCH": str(each.epoch),
-            "ACTIVE": _text(own.active, target.active),
-            "STANDBY": _text(own.standby, target.standby),
-            "WARM-UP": _text(own.warmup, target.warmup),
+            "PROCESS": process_name(thread.process_id), "MEMBER": thread.member,
+            "INSTANCE": thread.instance_id, "HOST": thread.host, "EPOCH": str(thread.epoch),
+            "ACTIVE": _text(current.active, target.active),
+            "STANDBY": _text(current.standby, target.standby),
+            "WARM-UP": _text(current.warmup, target.warmup),
         })  # fmt: skip
     columns = [
         name
@@ -30,20 +30,20 @@ def print_tasks(group: Group) -> None:
     output.table(columns, cells, numbers=["EPOCH"], is_whole=True)
 
 
-def _text(own: Sequence[str], target: Sequence[str]) -> str:
+def _text(current: Sequence[str], target: Sequence[str]) -> str:
     """Return the current tasks of a member and, if its target tasks differ, those after an
     arrow."""
-    if own == target:
-        return " ".join(own)
-    return f"{' '.join(own) or 'none'} -> {' '.join(target) or 'none'}"
+    if current == target:
+        return " ".join(current)
+    return f"{' '.join(current) or 'none'} -> {' '.join(target) or 'none'}"
 
 
 def print_details(group: Group) -> None:
     """Print the topics of each subtopology, and the tasks of each member."""
     if group.topology:
         rows = [
-            [each.id, ", ".join(each.reads), ", ".join(each.changelogs) or None]
-            for each in group.topology
+            [part.id, ", ".join(part.reads), ", ".join(part.changelogs) or None]
+            for part in group.topology
         ]
         output.data("")
         output.table(["SUBTOPOLOGY", "READS", "CHANGELOGS"], rows, is_whole=True)

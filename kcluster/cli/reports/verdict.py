@@ -61,7 +61,7 @@ def command_of(context: typer.Context, **further: object) -> str:
         is_given = name in further or (source is not None and source.name != "DEFAULT")
         if not is_given or value is None or name in NOT_REPEATED:
             continue
-        texts = [_text(each) for each in (value if isinstance(value, list | tuple) else [value])]
+        texts = [_text(item) for item in (value if isinstance(value, list | tuple) else [value])]
         if param.param_type_name == "argument":
             arguments += ["--", *texts] if texts[0].startswith("-") or name == "program" else texts
         elif isinstance(value, bool):

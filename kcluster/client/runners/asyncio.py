@@ -68,8 +68,8 @@ class AsyncRunner(Runner):
                 else:
                     await self._wait(timeout_ms)
         except StopIteration as end:
-            found: T = end.value
-            return found
+            result: T = end.value
+            return result
         finally:
             waiting.close()
 

@@ -224,24 +224,28 @@ class Driver:
         negotiation, has_sent = self._negotiation, False
         while self._exchange.outgoing:
             outgoing, self._exchange.outgoing = self._exchange.outgoing, []
-            for each in outgoing if self._is_read_only else ():
-                refuse_change(each.request)
+            for request in outgoing if self._is_read_only else ():
+                refuse_change(request.request)
             if negotiation is not None:
-                outgoing = [one for each in outgoing for one in negotiation.admit(each)]
+                outgoing = [
+                    admitted for request in outgoing for admitted in negotiation.admit(request)
+                ]
             self._send(outgoing)
             has_sent = True
         return has_sent
 
     def _send(self, requests: list[Outgoing]) -> None:
         unreachable: set[int] = set()
-        for each in requests:
-            if each.broker_id in unreachable:
+        for outgoing in requests:
+            if outgoing.broker_id in unreachable:
                 continue
-            parts = request_frame(each.request, each.version, each.correlation, CLIENT_ID)
-            if not self._transport.send(each.broker_id, b"".join(parts)):
-                unreachable.add(each.broker_id)
-            elif each.response is not None:
-                self._in_flight[each.broker_id, each.correlation] = each
+            parts = request_frame(
+                outgoing.request, outgoing.version, outgoing.correlation, CLIENT_ID
+            )
+            if not self._transport.send(outgoing.broker_id, b"".join(parts)):
+                unreachable.add(outgoing.broker_id)
+            elif outgoing.response is not None:
+                self._in_flight[outgoing.broker_id, outgoing.correlation] = outgoing
         for broker_id in unreachable:
             self._lost(broker_id)
 
@@ -257,7 +261,7 @@ class Driver:
 
     def _lost(self, broker_id: int, why: str = "") -> None:
         self._in_flight = {
-            key: each for key, each in self._in_flight.items() if each.broker_id != broker_id
+            key: sent for key, sent in self._in_flight.items() if sent.broker_id != broker_id
         }
         if self._negotiation is not None:
             self._negotiation.lost(broker_id)
@@ -280,9 +284,9 @@ class Driver:
             # Requests that have timed out in the meantime are not sent: their senders repeat them.
             self._send(
                 [
-                    one
-                    for one in released
-                    if one.correlation == CORRELATION or self._exchange.awaits(one)
+                    request
+                    for request in released
+                    if request.correlation == CORRELATION or self._exchange.awaits(request)
                 ]
             )
             return
@@ -293,9 +297,9 @@ class Driver:
             for broker in response.brokers:
                 self._transport.learn(broker.node_id, broker.host, broker.port)
         elif isinstance(response, FindCoordinatorResponse):
-            for found in response.coordinators:
-                if found.error_code == ErrorCode.NONE:
-                    self._transport.learn(found.node_id, found.host, found.port)
+            for coordinator in response.coordinators:
+                if coordinator.error_code == ErrorCode.NONE:
+                    self._transport.learn(coordinator.node_id, coordinator.host, coordinator.port)
             if not response.coordinators and response.error_code == ErrorCode.NONE:
                 self._transport.learn(response.node_id, response.host, response.port)
         self._exchange.arrived(correlation, response, self.now_ms())

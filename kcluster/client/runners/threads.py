@@ -90,8 +90,8 @@ class BlockingRunner(Runner):
                     try:
                         timeout_ms = next(waiting)
                     except StopIteration as end:
-                        found: T = end.value
-                        return found
+                        result: T = end.value
+                        return result
                     if HELD:
                         raise_held()
                     drives = timeout_ms != CALLBACKS and self._drives(timeout_ms)

@@ -140,17 +140,17 @@ class Access:
     def sasl_exchange(self) -> SaslExchange | None:
         """Return a new SASL exchange, or None if this client has no user. Raises UsageError when
         the file with its token cannot be read."""
-        given = self._security
-        if not given.signs_in:
+        security = self._security
+        if not security.signs_in:
             return None
         mechanism, token = self._mechanism or WITH_PASSWORD[0], ""
         if mechanism == OAUTHBEARER:
-            token = file_text(given.token_file, "the token").strip()
+            token = file_text(security.token_file, "the token").strip()
             if not token.isascii():
-                what = f"cannot read the token in {given.token_file}"
+                what = f"cannot read the token in {security.token_file}"
                 raise InvalidInput(what, "it is not text in ASCII")
         credentials = Credentials(
-            mechanism, given.user, given.password, token, given.token_extensions
+            mechanism, security.user, security.password, token, security.token_extensions
         )
         return SaslExchange(credentials, secrets.token_urlsafe(24), "kcluster")
 
@@ -235,20 +235,20 @@ def tls_context(security: ClientSecurity) -> ssl.SSLContext:
 
 
 def _load_key(context: ssl.SSLContext, security: ClientSecurity) -> None:
-    given = security.certificate
+    source = security.certificate
     # Without a password, OpenSSL would ask for it in the terminal.
     password = security.key_password or _no_password
     try:
-        if PEM not in given and Path(given).expanduser().read_bytes().isascii():
-            context.load_cert_chain(Path(given).expanduser(), password=password)
+        if PEM not in source and Path(source).expanduser().read_bytes().isascii():
+            context.load_cert_chain(Path(source).expanduser(), password=password)
             return
         # Python loads keys from files only. Only the owner can read this one.
         with tempfile.NamedTemporaryFile("w", suffix=".pem") as file:
-            file.write(key_stores.pem(file_text(given, "the client certificate")))
+            file.write(key_stores.pem(file_text(source, "the client certificate")))
             file.flush()
             context.load_cert_chain(file.name, password=password)
     except (OSError, ValueError) as error:
-        raise _unusable(given, "client certificate and private key", error) from None
+        raise _unusable(source, "client certificate and private key", error) from None
 
 
 def _no_password() -> str:

@@ -73,7 +73,7 @@ def parse(text: str, warn: Callable[[str], None]) -> Login:
 
 def _tokens(text: str, warn: Callable[[str], None]) -> list[tuple[str, bool]]:
     """Split the text into tokens, each with a flag that says whether it is `;` or `=`."""
-    found, position = [], 0
+    tokens, position = [], 0
     while position < len(text):
         token = _TOKEN.match(text, position)
         if token is None:
@@ -91,12 +91,12 @@ def _tokens(text: str, warn: Callable[[str], None]) -> list[tuple[str, bool]]:
             value = token[kind]
             if kind in ("double", "single"):
                 value = _ESCAPE.sub(_unescaped, value)
-            found.append((value, kind == "mark"))
-    return found
+            tokens.append((value, kind == "mark"))
+    return tokens
 
 
-def _unescaped(found: re.Match[str]) -> str:
-    letter = found[1]
+def _unescaped(match: re.Match[str]) -> str:
+    letter = match[1]
     if letter[0] in "01234567":
         return chr(int(letter, 8))
     return _LETTERS.get(letter, letter)

@@ -35,15 +35,15 @@ def trust_store(given: Mapping[str, str], warn: Warn) -> str:
 def key_store(given: Mapping[str, str], warn: Warn) -> str:
     """Return the private key and the certificates of these settings as PEM, or "" if they name
     none."""
-    found = _store(given, "key", ("ssl.keystore.key", "ssl.keystore.certificate.chain"), warn)
-    if re.search(f"{PEM}(RSA|EC|DSA) PRIVATE KEY", found):
+    key_pem = _store(given, "key", ("ssl.keystore.key", "ssl.keystore.certificate.chain"), warn)
+    if re.search(f"{PEM}(RSA|EC|DSA) PRIVATE KEY", key_pem):
         warn("the private key has to be PKCS8, which `openssl pkcs8 -topk8` makes of it")
-    if "ssl.key.password" in given and f"{PEM}PRIVATE KEY" in found:
+    if "ssl.key.password" in given and f"{PEM}PRIVATE KEY" in key_pem:
         if given.get("ssl.keystore.type") == "PEM":
             warn("ssl.key.password is set, but the private key is not encrypted")
         elif given["ssl.key.password"] != given.get("ssl.keystore.password"):
             warn("ssl.key.password is not the password of the private key")
-    return found
+    return key_pem
 
 
 def _store(given: Mapping[str, str], kind: str, inline: tuple[str, ...], warn: Warn) -> str:
@@ -63,12 +63,12 @@ def _store(given: Mapping[str, str], kind: str, inline: tuple[str, ...], warn: W
         path = Path(location)
         content = _read(path, f"{kind} store")
         if PEM not in text(content):
-            found = _from_pkcs12(path, content, password or "", kind, warn)
+            converted = _from_pkcs12(path, content, password or "", kind, warn)
             if given.get(f"{store}.type", "JKS").upper() not in ("JKS", "PKCS12"):
                 warn(f"{path} needs {store}.type=PKCS12")
             if kind == "key" and password is None:
                 warn(f"{path} needs {store}.password")
-            return found
+            return converted
         if content.startswith(UTF_16):
             warn(f"{path} is saved as UTF-16")
         texts = {location: text(content)}
@@ -114,10 +114,10 @@ _BLOCK: Final = re.compile(rf"{PEM}([A-Z0-9 ]+)-----((?:[^-]|-(?!----))*+)(-----
 
 def _from_pkcs12(path: Path, content: bytes, password: str, kind: str, warn: Warn) -> str:
     store, serialization = _pkcs12(path, content, password)
-    found = "".join(
-        each.certificate.public_bytes(serialization.Encoding.PEM).decode()
-        for each in (store.cert, *store.additional_certs)
-        if each is not None
+    certificates = "".join(
+        entry.certificate.public_bytes(serialization.Encoding.PEM).decode()
+        for entry in (store.cert, *store.additional_certs)
+        if entry is not None
     )
     if kind == "key":
         if store.key is None:
@@ -127,14 +127,14 @@ def _from_pkcs12(path: Path, content: bytes, password: str, kind: str, warn: War
             serialization.PrivateFormat.PKCS8,
             serialization.NoEncryption(),
         )
-        return private.decode() + found
-    if not found:
+        return private.decode() + certificates
+    if not certificates:
         raise InvalidInput(f"{path} has no certificate")
     from kcluster.client.security.trust_marks import has_trust_mark  # noqa: PLC0415 - needs cryptography
 
     if store.additional_certs and not has_trust_mark(content, password, store.additional_certs):
         warn(f"no certificate in {path} is marked as trusted, as `keytool -importcert` marks them")
-    return found
+    return certificates
 
 
 def _read(path: Path, kind: str) -> bytes:

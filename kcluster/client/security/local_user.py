@@ -12,11 +12,11 @@ def local_security(
 ) -> tuple[str, ClientSecurity]:
     """Return the addresses of a running cluster, and the settings with which `user` connects to
     them. See `client_settings`."""
-    found = client_settings(locate(cluster), running_cluster(cluster), user, password)
-    return found.bootstrap, ClientSecurity(
-        ca=found.ca_file,
-        certificate=found.certificate,
-        user=found.user,
-        password=found.password,
-        mechanism=found.mechanism if found.user else "",  # tokens are not known here
+    settings = client_settings(locate(cluster), running_cluster(cluster), user, password)
+    return settings.bootstrap, ClientSecurity(
+        ca=settings.ca_file,
+        certificate=settings.certificate,
+        user=settings.user,
+        password=settings.password,
+        mechanism=settings.mechanism if settings.user else "",  # tokens are not known here
     )

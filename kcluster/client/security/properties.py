@@ -85,8 +85,8 @@ LIBRDKAFKA: Final = {
 def read(path: Path) -> tuple[str | None, ClientSecurity]:
     """Return the bootstrap addresses in a properties file, if any, and its security settings.
     Raises UsageError for an unsupported setting."""
-    given = settings(path)
-    return given.get(BOOTSTRAP), security(given, str(path))
+    properties = settings(path)
+    return properties.get(BOOTSTRAP), security(properties, str(path))
 
 
 def settings(path: Path) -> dict[str, str]:
@@ -98,11 +98,11 @@ def settings(path: Path) -> dict[str, str]:
         raise InvalidInput(f"cannot read {path}", str(error.strerror)) from None
     if len(content) > FILE_BYTES_MAX:
         raise InvalidInput(f"{path} is too large for a properties file")
-    found = parse(content, str(path))
-    if not found:
+    properties = parse(content, str(path))
+    if not properties:
         why = "it is empty, or has comments only"
         raise InvalidInput(f"{path} has no settings", why)
-    return found
+    return properties
 
 
 # --- the format of java.util.Properties ---------------------------------------------------------
@@ -121,7 +121,7 @@ _LETTERS: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 def parse(content: bytes, place: str) -> dict[str, str]:
     """Parse the content of a Java properties file. For a repeated name, the last value counts.
     Raises UsageError, which names the line, for characters of an uncertain encoding."""
-    text, found, position = _decoded(content, place), {}, 0
+    text, properties, position = _decoded(content, place), {}, 0
     is_utf8 = not content.startswith(key_stores.UTF_16) and len(text) < len(content)
 
     def here() -> str:
@@ -140,9 +140,9 @@ def parse(content: bytes, place: str) -> dict[str, str]:
         assert pair is not None
         name, value = _unescaped(pair[1]), _unescaped(pair[2])
         if re.search("[\x80-\x9f]", joined) or re.search("[\ud800-\udfff]", name + value):
-            shown = name if name and name.isprintable() else "a setting"
+            label = name if name and name.isprintable() else "a setting"
             raise InvalidInput(
-                f"{here()}: the value of {shown} has a character of an unknown encoding",
+                f"{here()}: the value of {label} has a character of an unknown encoding",
                 "Kafka reads these files as ISO 8859-1, and escapes as UTF-16",
                 r"write the character as an escape, such as \u20ac for the euro sign",
             )
@@ -152,8 +152,8 @@ def parse(content: bytes, place: str) -> dict[str, str]:
             _warn(here(), "a byte order mark counts as a part of the first name")
         if is_utf8 and name in FOLLOWED and not joined.isascii() and PEM not in value:
             _warn(here(), r"Kafka's tools do not read UTF-8; write an escape, such as \u00fc for ü")
-        found[name] = value
-    return found
+        properties[name] = value
+    return properties
 
 
 def _unescaped(text: str) -> str:
@@ -203,12 +203,12 @@ def security(given: Mapping[str, str], place: str) -> ClientSecurity:
     if protocol not in PROTOCOLS:
         refuse("security.protocol", f"{protocol!r} is not one of {', '.join(PROTOCOLS)}")
     _check(given, protocol, refuse)
-    found = ClientSecurity()
+    result = ClientSecurity()
     if protocol.endswith("SSL"):
-        found = _tls(given, refuse, warn)
+        result = _tls(given, refuse, warn)
     if protocol.startswith("SASL"):
-        found = _with_sasl(found, given, refuse, warn)
-    return found
+        result = _with_sasl(result, given, refuse, warn)
+    return result
 
 
 Refuse = Callable[..., NoReturn]
@@ -260,10 +260,10 @@ def _tls(given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn) -> Cli
 
 def _tls_version(given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn) -> str:
     """Return the only TLS version that the settings allow, or "" if they allow both."""
-    known = {each.lower(): each for each in ("SSLv2Hello", *OLD_TLS, *TLS_VERSIONS)}
+    known = {version.lower(): version for version in ("SSLv2Hello", *OLD_TLS, *TLS_VERSIONS)}
     listed = given.get("ssl.enabled.protocols", "").replace(",", " ").split() or TLS_VERSIONS
-    enabled = {known.get(each.lower()) for each in listed}
-    versions = [each for each in TLS_VERSIONS if each in enabled]
+    enabled = {known.get(version.lower()) for version in listed}
+    versions = [version for version in TLS_VERSIONS if version in enabled]
     if not versions:
         refuse("ssl.enabled.protocols", f"it has neither {' nor '.join(TLS_VERSIONS)}")
     if not enabled.issuperset(listed):

@@ -50,7 +50,7 @@ class ClientSecurity:
     client speaks both."""
 
     def __post_init__(self) -> None:
-        known = {each.casefold(): each for each in MECHANISMS}
+        known = {name.casefold(): name for name in MECHANISMS}
         mechanism = known.get(self.mechanism.strip().casefold().replace("_", "-"), "")
         if self.mechanism and not mechanism:
             raise ArgumentError(

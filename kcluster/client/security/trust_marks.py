@@ -33,7 +33,7 @@ def has_trust_mark(
     try:
         return TRUSTED in content or any(TRUSTED in part for part in _decrypted(content, password))
     except (ValueError, IndexError):
-        return any(each.friendly_name for each in certificates)
+        return any(certificate.friendly_name for certificate in certificates)
 
 
 def _decrypted(content: bytes, password: str) -> Iterator[bytes]:
@@ -56,13 +56,13 @@ def _decrypted(content: bytes, password: str) -> Iterator[bytes]:
 def _values(der: bytes, *path: int) -> list[bytes]:
     """Return the contents of consecutive DER values. Each index of `path` first descends into one
     value."""
-    found, at = [], 0
+    values, at = [], 0
     while at < len(der):
         length, at = der[at + 1], at + 2
         if length == 0x80:
             raise ValueError("a value has no length")
         if length > 0x80:
             length, at = int.from_bytes(der[at : at + length - 0x80]), at + length - 0x80
-        found.append(der[at : at + length])
+        values.append(der[at : at + length])
         at += length
-    return _values(found[path[0]], *path[1:]) if path else found
+    return _values(values[path[0]], *path[1:]) if path else values

@@ -155,7 +155,7 @@ def refused(transport: TcpTransport) -> UsageError:
     """Build the error for a transport that could not connect to any of its bootstrap addresses."""
     if transport.failure is not None:
         return transport.failure
-    reasons = dict.fromkeys(transport.why_lost(each) for each in transport.brokers())
+    reasons = dict.fromkeys(transport.why_lost(broker_id) for broker_id in transport.brokers())
     return NotRunning(
         f"cannot connect to {transport.bootstrap}",
         "; ".join(reasons),

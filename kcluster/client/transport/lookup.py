@@ -61,5 +61,5 @@ class Lookups:
 
 
 def _addresses(host: str, port: int, flags: int = 0) -> list[SocketAddress]:
-    found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
-    return [(each[0], each[4]) for each in found]
+    infos = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
+    return [(info[0], info[4]) for info in infos]

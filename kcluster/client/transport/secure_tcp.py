@@ -168,7 +168,7 @@ class SecureTcpTransport(TcpTransport):
         broker_id, requests = connection.broker_id, connection.requests()
         self._hang_up(connection)
         is_begun = self._connect(broker_id)
-        if not is_begun or not all(self.send(broker_id, each) for each in requests):
+        if not is_begun or not all(self.send(broker_id, frame) for frame in requests):
             self._report_failed(broker_id)
 
     def _refused(self, connection: Connection, number: int) -> None:

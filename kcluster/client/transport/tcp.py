@@ -125,7 +125,9 @@ class TcpTransport:
         """The monotonic time at which `wait` has to be called even if nothing arrives."""
         if not self._connecting:
             return None
-        return min(filter(None, (each.connecting_until for each in self._open.values())))
+        return min(
+            filter(None, (connection.connecting_until for connection in self._open.values()))
+        )
 
     def connect(self) -> None:
         """Begin to connect to all bootstrap addresses."""
@@ -152,7 +154,7 @@ class TcpTransport:
             is_over = now >= (names_until if self._resolving else deadline)
             if now >= deadline and not (is_over or has_warned):
                 has_warned = True
-                names = ", ".join(self._addresses[each][0] for each in self._resolving)
+                names = ", ".join(self._addresses[broker_id][0] for broker_id in self._resolving)
                 logging.getLogger(LOGGER).warning(
                     "still waiting: the name server has not responded for %s", names
                 )
@@ -167,7 +169,7 @@ class TcpTransport:
 
     def why_lost(self, broker_id: int) -> str:
         broker_id = broker_of_connection(broker_id)
-        if any(broker_of_connection(each) == broker_id for each in self._resolving):
+        if any(broker_of_connection(pending_id) == broker_id for pending_id in self._resolving):
             return f"the name server has not responded for {self._addresses[broker_id][0]}"
         return self._why.get(broker_id, "")
 

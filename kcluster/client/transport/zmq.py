@@ -71,7 +71,7 @@ class BusTransport:
 
     def brokers(self) -> list[int]:
         # A paused broker does not respond, so it is asked last.
-        return sorted(self._endpoints, key=lambda each: (self._states[each] != "running", each))
+        return sorted(self._endpoints, key=lambda id: (self._states[id] != "running", id))
 
     def learn(self, broker_id: int, host: str, port: int) -> None:
         """Does nothing, because the supervisor provides the addresses."""
@@ -193,11 +193,11 @@ class BusTransport:
         socket.connect(process.endpoint)
         connection = _Connection(broker_id, process, socket, monitor)
         self._open[broker_id] = connection
-        for each in (socket, monitor):
-            self._by_socket[each] = connection
-            self._poller.register(each, zmq.POLLIN)
+        for watched in (socket, monitor):
+            self._by_socket[watched] = connection
+            self._poller.register(watched, zmq.POLLIN)
             if self._descriptors is not None:
-                self._descriptors.register(_descriptor(each), selectors.EVENT_READ)
+                self._descriptors.register(_descriptor(watched), selectors.EVENT_READ)
         return connection
 
     def _hang_up(self, connection: _Connection) -> None:
@@ -205,12 +205,12 @@ class BusTransport:
         incarnation has another one."""
         self._endpoints.pop(connection.process.id, None)
         self._open.pop(connection.id, None)
-        for each in (connection.socket, connection.monitor):
-            self._by_socket.pop(each, None)
-            self._poller.unregister(each)
+        for watched in (connection.socket, connection.monitor):
+            self._by_socket.pop(watched, None)
+            self._poller.unregister(watched)
             if self._descriptors is not None:
                 with contextlib.suppress(KeyError, ValueError, OSError):
-                    self._descriptors.unregister(_descriptor(each))
+                    self._descriptors.unregister(_descriptor(watched))
         # After minutes without a poll, the monitor of a broker that has ended is full of attempts
         # to connect. ZeroMQ's thread then waits for room, and `disable_monitor` waits for it.
         with contextlib.suppress(zmq.Again):

@@ -61,11 +61,11 @@ def export(
             texts.append(f"# left out: {_quoted(entry)[1:-1]}")
         else:
             texts.append("\n".join(_lines(*entry)))
-    return "\n\n".join(texts), not any(isinstance(each, Hidden) for each in entries)
+    return "\n\n".join(texts), not any(isinstance(item, Hidden) for item in entries)
 
 
 def _topics(admin: Admin) -> Iterator[Entry]:
-    for topic in sorted(admin.topics(), key=lambda each: each.name):
+    for topic in sorted(admin.topics(), key=lambda topic: topic.name):
         if topic.name == "_schemas":
             continue
         config, described = {}, []
@@ -73,13 +73,13 @@ def _topics(admin: Admin) -> Iterator[Entry]:
             described = admin.configs(topic.name)
         except ApiError as error:
             yield Hidden(f"the settings of topic {topic.name} ({error.code.name})")
-        for each in described:
+        for cfg in described:
             # The throttles of a reassignment name brokers of this cluster.
-            if each.source == "topic" and each.value is not None and "throttled" not in each.name:
+            if cfg.source == "topic" and cfg.value is not None and "throttled" not in cfg.name:
                 try:
-                    config[each.name] = check_topic_config(each.name, each.value)
+                    config[cfg.name] = check_topic_config(cfg.name, cfg.value)
                 except ApiError:
-                    yield f"the setting {each.name} of topic {topic.name}, which kcluster refuses"
+                    yield f"the setting {cfg.name} of topic {topic.name}, which kcluster refuses"
         table = t.TopicTable(len(topic.partitions), topic.replication_factor, config=config)
         yield f"[topics.{_key(topic.name)}]", table
 
@@ -107,10 +107,10 @@ def _acls(admin: Admin) -> Iterator[Entry]:
 
 
 def _quotas(admin: Admin) -> Iterator[Entry]:
-    for each in admin.describe_client_quotas():
-        names = {kind: name or t.DEFAULT_ENTITY for kind, name in each.entity.items()}
-        known = {name: value for name, value in each.quotas.items() if name in t.QUOTAS}
-        yield from (f"the quota {name} of {names}" for name in each.quotas.keys() - known.keys())
+    for quota in admin.describe_client_quotas():
+        names = {kind: name or t.DEFAULT_ENTITY for kind, name in quota.entity.items()}
+        known = {name: value for name, value in quota.quotas.items() if name in t.QUOTAS}
+        yield from (f"the quota {name} of {names}" for name in quota.quotas.keys() - known.keys())
         if known:
             yield "[[quotas]]", t.QuotaTable(names.get(USER, ""), names.get(CLIENT_ID, ""), **known)
 
@@ -118,18 +118,18 @@ def _quotas(admin: Admin) -> Iterator[Entry]:
 def _schemas(registry: RegistryClient) -> Iterator[Entry]:
     """Yield the latest version of each subject, after the versions to which it refers."""
     order: TopologicalSorter[tuple[str, int]] = TopologicalSorter()
-    found = {(each.subject or "", each.version or 0): each for each in registry.latest()}
-    waiting = [*found]
+    entries = {(item.subject or "", item.version or 0): item for item in registry.latest()}
+    waiting = [*entries]
     for key in waiting:
-        references = [(each.subject, each.version) for each in found[key].references or ()]
+        references = [(ref.subject, ref.version) for ref in entries[key].references or ()]
         order.add(key, *references)
-        for each in references:
-            if each not in found:
-                found[each] = registry.version(*each, deleted=True)
-                waiting.append(each)
+        for version in references:
+            if version not in entries:
+                entries[version] = registry.version(*version, deleted=True)
+                waiting.append(version)
     for key in order.static_order():
-        entry = found[key]
-        named = {each.name: each.subject for each in entry.references or ()}
+        entry = entries[key]
+        named = {ref.name: ref.subject for ref in entry.references or ()}
         yield "[[schemas]]", t.SchemaTable("", key[0], entry.type.lower(), named, entry.schema)
 
 
@@ -140,7 +140,7 @@ def _lines(heading: str, table: t.Table) -> Iterator[str]:
     yield heading
     for key, value in msgspec.to_builtins(table).items():
         if isinstance(value, dict):
-            yield from (f"{key}.{_quoted(name)} = {_quoted(each)}" for name, each in value.items())
+            yield from (f"{key}.{_quoted(name)} = {_quoted(item)}" for name, item in value.items())
         else:
             is_whole = isinstance(value, float) and value.is_integer()
             yield f"{key} = {_quoted(int(value) if is_whole else value)}"
@@ -153,4 +153,4 @@ def _key(name: str) -> str:
 def _quoted(value: object) -> str:
     """Return a value as TOML. Its JSON is valid TOML, as long as that has no escaped surrogates."""
     text = json.dumps(value, ensure_ascii=False)
-    return "".join(each if each.isprintable() else f"\\U{ord(each):08x}" for each in text)
+    return "".join(char if char.isprintable() else f"\\U{ord(char):08x}" for char in text)

@@ -68,14 +68,14 @@ class Project:
         self.users = self._named("users", t.UserTable)
         self.quotas = self._listed("quotas", t.QuotaTable)
         self.schemas = self._listed("schemas", t.SchemaTable)
-        self.acls = [self._acls(*each) for each in self._listed("acls", t.AclTable).items()]
+        self.acls = [self._acls(*entry) for entry in self._listed("acls", t.AclTable).items()]
         self.configs = {name: self._configs(name) for name in self.topics}
         self.records = {name: self._records(name) for name in self.topics}
         self._check_entries()
         for name, *counts in topics:
             if name in self.topics or path is None:
-                given = zip(("partitions", "replicas"), counts, strict=True)
-                changes = {key: count for key, count in given if count > 0}
+                pairs = zip(("partitions", "replicas"), counts, strict=True)
+                changes = {key: count for key, count in pairs if count > 0}
                 self.topics[name] = replace(self.topics.get(name, t.TopicTable()), **changes)
                 self._overridden |= {("topics", name, key) for key in changes}
 
@@ -135,15 +135,15 @@ class Project:
             yield f"user {name}", ("users", name), user
         for index, quota in self.quotas.items():
             yield f"the quota of {quota.user}/{quota.client_id}", ("quotas", index), quota
-        for index, each in self.schemas.items():
-            texts = {each.subject: each.text.encode()}
-            if each.path:
+        for index, table in self.schemas.items():
+            texts = {table.subject: table.text.encode()}
+            if table.path:
                 from kcluster.registry.schema_files import ENDINGS  # noqa: PLC0415 - rarely needed
 
-                path = self.beside(each.path)
-                inside = [one for one in path.rglob("*.*") if one.suffix.lower() in ENDINGS]
+                path = self.beside(table.path)
+                inside = [child for child in path.rglob("*.*") if child.suffix.lower() in ENDINGS]
                 files = filter(Path.is_file, [path, *inside])
-                texts = {each.subject or file.stem: file.read_bytes() for file in files}
+                texts = {table.subject or file.stem: file.read_bytes() for file in files}
             for subject, text in texts.items():
                 yield f"subject {subject}", ("schemas", index), text
 
@@ -187,12 +187,12 @@ class Project:
 
     def _named(self, key: str, kind: type[T]) -> dict[str, T]:
         entries = self._entries(key, dict)
-        return {name: self._table((key, name), each, kind) for name, each in entries.items()}
+        return {name: self._table((key, name), values, kind) for name, values in entries.items()}
 
     def _listed(self, key: str, kind: type[T]) -> dict[int, T]:
         """Return the tables by their positions in the file."""
         entries = enumerate(self._entries(key, list))
-        return {index: self._table((key, index), each, kind) for index, each in entries}
+        return {index: self._table((key, index), values, kind) for index, values in entries}
 
     def _entries(self, key: str, kind: type) -> Any:
         entries = self._content.get(key, kind())
@@ -204,7 +204,7 @@ class Project:
         why = f"it is written as {_heading(str(keys[0]))}"
         self._require(isinstance(values, dict), keys, f"{keys[0]} has the wrong form", why)
         fields = {field.name: field for field in msgspec.structs.fields(kind)}
-        given = {}
+        parsed = {}
         for key, value in values.items():
             field, why = fields.get(key.lower().replace("-", "_")), _choices(key, fields)
             if "config" in fields and ("." in key or isinstance(value, dict)):
@@ -213,13 +213,13 @@ class Project:
             self._require(field, [*keys, key], f"unknown key {key}", why)
             assert field is not None
             try:
-                given[field.name] = msgspec.convert(value, field.type)
+                parsed[field.name] = msgspec.convert(value, field.type)
             except msgspec.ValidationError as error:
                 what = f"{self.place(*keys, key)}: {key} has a wrong value"
                 raise InvalidInput(what, str(error).replace(" | null", "")) from None
-        missing = [name for name, field in fields.items() if field.required and name not in given]
+        missing = [name for name, field in fields.items() if field.required and name not in parsed]
         self._require(not missing, keys, "a key is missing", f"it needs {' and '.join(missing)}")
-        return kind(**given)
+        return kind(**parsed)
 
     # --- the values -----------------------------------------------------------------------
 
@@ -263,8 +263,8 @@ class Project:
         permission = Permission.DENY if table.deny else Permission.ALLOW
         with self.at("acls", index, "operations"):
             return [
-                acl_for(table.user, each, permission, *resource, table.host)
-                for each in table.operations
+                acl_for(table.user, operation, permission, *resource, table.host)
+                for operation in table.operations
             ]
 
     def _check_entries(self) -> None:
@@ -277,16 +277,16 @@ class Project:
             is_whole = (quota.user or quota.client_id) and any(quota_values(quota))
             why = f"it needs user or client_id, and one of {', '.join(t.QUOTAS)}"
             self._require(is_whole, ["quotas", index], "the quota is incomplete", why)
-        for index, each in self.schemas.items():
+        for index, table in self.schemas.items():
             keys = "schemas", index
-            is_clear = not (each.text or each.references) if each.path else each.text
+            is_clear = not (table.text or table.references) if table.path else table.text
             why = "it needs either path, or subject and text"
-            self._require(is_clear and (each.path or each.subject), keys, "no clear schema", why)
-            is_type, why = each.type.lower() in SCHEMA_TYPES, "it is avro, json or protobuf"
-            self._require(is_type, keys, f"unknown type {each.type}", why)
-            path = self.beside(each.path)
+            self._require(is_clear and (table.path or table.subject), keys, "no clear schema", why)
+            is_type, why = table.type.lower() in SCHEMA_TYPES, "it is avro, json or protobuf"
+            self._require(is_type, keys, f"unknown type {table.type}", why)
+            path = self.beside(table.path)
             self._require(path.exists(), [*keys, "path"], f"there is no file {path}", "")
-            is_of_directory = each.path and each.subject and path.is_dir()
+            is_of_directory = table.path and table.subject and path.is_dir()
             why = "each file in a directory has its name as its subject"
             self._require(not is_of_directory, keys, "a directory has no subject", why)
 

@@ -138,7 +138,9 @@ class Plan:
             entity = {
                 k: None if name == t.DEFAULT_ENTITY else name for k, name in names.items() if name
             }
-            present = next((own for key, own in image.quotas.items() if dict(key) == entity), {})
+            present = next(
+                (values for key, values in image.quotas.items() if dict(key) == entity), {}
+            )
             if not quota_values(quota).items() <= present.items():
                 what = f"the quota of {' and '.join(filter(None, names.values()))}"
                 self._add("set", what, self._set_quota, project, index, entity)
@@ -174,12 +176,12 @@ class Plan:
     @cached_property
     def _schemas(self) -> dict[str, Schema | None]:
         """The schemas of all projects by their subjects."""
-        found: dict[str, Schema | None] = {}
+        by_subject: dict[str, Schema | None] = {}
         for project in self._projects if self._recorded.registry_port else ():
             from kcluster.cluster.project import schemas  # noqa: PLC0415 - rarely needed
 
-            found |= schemas.parsed(project)
-        return found
+            by_subject |= schemas.parsed(project)
+        return by_subject
 
     # --- topics ---------------------------------------------------------------------------
 
@@ -200,7 +202,7 @@ class Plan:
         if seeded := [name for name in empty if project.records[name]]:
             for name in seeded:
                 if name not in project.checked_topics:
-                    own = {
+                    configs = {
                         **self._image.configs.get((TOPIC_RESOURCE, name), {}),
                         **project.configs[name],
                     }
@@ -208,7 +210,7 @@ class Plan:
                         project,
                         name,
                         self._schemas,
-                        partial(self._settings.topic_text, overrides=own),
+                        partial(self._settings.topic_text, overrides=configs),
                     )
                     project.checked_topics.add(name)
             count = counted(sum(len(project.records[name]) for name in seeded), "record")

@@ -45,15 +45,15 @@ def missing(project: Project, registry: RegistryClient) -> list[str]:
     versions: dict[str, int | None] = {}
     new = []
     for table in project.schemas.values():
-        found: dict[str, int | None] = {table.subject or table.path: None}
+        current: dict[str, int | None] = {table.subject or table.path: None}
         with suppress(UsageError):  # The table may refer to an earlier one that is missing too.
             if table.path:
                 files = _files(project, table, registry)
-                found = {checked.subject: checked.version for checked in files.check()}
+                current = {checked.subject: checked.version for checked in files.check()}
             elif stored := registry.look_up(table.subject, _entry(table, versions)):
-                found = {table.subject: stored.version}
-        versions |= found
-        new += [subject for subject, version in found.items() if version is None]
+                current = {table.subject: stored.version}
+        versions |= current
+        new += [subject for subject, version in current.items() if version is None]
     return new
 
 
@@ -85,12 +85,12 @@ def _type(table: SchemaTable) -> SchemaType | None:
 def _referred(table: SchemaTable, earlier: Mapping[str, T | None]) -> dict[str, T]:
     """Return what `earlier` has for each reference. A reference means the version of its subject
     that is declared last before it in the file."""
-    found = {}
+    resolved = {}
     for name, subject in table.references.items():
         if (value := earlier.get(subject)) is None:
             raise InvalidInput(f"no schema before this one has the subject {subject}")
-        found[name] = value
-    return found
+        resolved[name] = value
+    return resolved
 
 
 def _entry(table: SchemaTable, versions: Mapping[str, int | None]) -> Entry:

@@ -46,11 +46,11 @@ def endpoints(
 ) -> list[Endpoint]:
     """Return the id, host, port and rack of each broker, as elements of a response. `make` is the
     element's class: Metadata, Produce and Fetch have classes of their own with the same fields."""
-    found = []
+    elements = []
     for broker in brokers:
         host, port = address_for(origin, broker)
-        found.append(make(node_id=broker.id, host=host, port=port, rack=broker.rack))
-    return found
+        elements.append(make(node_id=broker.id, host=host, port=port, rack=broker.rack))
+    return elements
 
 
 def advertised_controller(state: BrokerState) -> int:

@@ -122,7 +122,7 @@ class Authenticator(msgspec.Struct, eq=False):
             self.token_keys(),
             accepts_unsigned=settings.bool(f"{prefix}unsigned.tokens.enable"),
             issuer=settings.text(f"{prefix}expected.issuer"),
-            audience=[each.strip() for each in audience if each.strip()],
+            audience=[name.strip() for name in audience if name.strip()],
             ignores_audience=settings.bool(f"{prefix}allow.unverified.audience"),
             user_claim=settings.text(f"{prefix}sub.claim.name"),
             scope_claim=settings.text(f"{prefix}scope.claim.name"),

@@ -114,7 +114,7 @@ class BusRequests:
             self.ended(turn, waiting, payload)
 
     def broker_died(self, broker_id: int, turn: Turn) -> None:
-        for waiting in [each for each in self._open.values() if each.broker_id == broker_id]:
+        for waiting in [sent for sent in self._open.values() if sent.broker_id == broker_id]:
             self.ended(turn, waiting, None)
 
     def ended(self, turn: Turn, waiting: OpenBusRequest, response: memoryview | None) -> None:

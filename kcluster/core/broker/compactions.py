@@ -130,11 +130,11 @@ class Compactions:
         if log.swap is not None or (self._running and self._running.replica is replica):
             return True
         try:
-            found = plan.plan(log, turn)
+            planned = plan.plan(log, turn)
         except CorruptLogError as error:
             self._pending_work.damaged(replica, error)
             return False
-        return found.is_due if found is not None else plan.waits_for_sync(log)
+        return planned.is_due if planned is not None else plan.waits_for_sync(log)
 
     def _configured_backoff_ms(self) -> int:
         return max(self._state.settings.int("log.cleaner.backoff.ms"), LEAST_BACKOFF_MS)
@@ -171,13 +171,13 @@ class Compactions:
             ):
                 continue
             try:
-                found = plan.plan(replica.log, turn)
+                planned = plan.plan(replica.log, turn)
             except CorruptLogError as error:
                 self._pending_work.damaged(replica, error)
                 continue
-            if found is not None and found.is_due:
-                candidates.append((found.is_overdue, found.dirty_ratio, replica, found))
-            waits_for_sync |= found is None and plan.waits_for_sync(replica.log)
+            if planned is not None and planned.is_due:
+                candidates.append((planned.is_overdue, planned.dirty_ratio, replica, planned))
+            waits_for_sync |= planned is None and plan.waits_for_sync(replica.log)
         if not candidates:
             if waits_for_sync:
                 self._check_after(turn, min(SYNC_MS, self._backoff_ms))

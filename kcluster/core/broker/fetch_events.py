@@ -41,7 +41,7 @@ class FetchEvents:
         """Emit an event that says that a client has begun to read. Call this before a Fetch request
         is handled, until the connection `has_fetched`."""
         names = self._state.image.topic_names
-        named = [(each.topic or names.get(each.topic_id, ""), each) for each in request.topics]
+        named = [(topic.topic or names.get(topic.topic_id, ""), topic) for topic in request.topics]
         allowed = [(name, topic) for name, topic in named if not name or may_read(name)]
         wanted = [part for _, topic in allowed for part in topic.partitions]
         if not wanted:

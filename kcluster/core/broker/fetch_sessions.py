@@ -244,6 +244,6 @@ class FetchSessions:
         stalest = min(sessions, key=attrgetter("used_ms"), default=None)
         if stalest is not None and new.created_ms - stalest.used_ms > self.eviction_ms:
             return stalest
-        old = [each for each in sessions if each.used_ms - each.created_ms > self.eviction_ms]
-        smaller = [each for each in old if len(each.partitions) < len(new.partitions)]
-        return min(smaller, key=lambda each: len(each.partitions), default=None)
+        old = [other for other in sessions if other.used_ms - other.created_ms > self.eviction_ms]
+        smaller = [other for other in old if len(other.partitions) < len(new.partitions)]
+        return min(smaller, key=lambda other: len(other.partitions), default=None)

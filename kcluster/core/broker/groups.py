@@ -199,18 +199,18 @@ class Groups(CoordinatorTopic["GroupShard"]):
         from kcluster.core.coordinators.groups.settings import StreamsSettings  # noqa: PLC0415
 
         settings = self._state.settings
-        own = self._state.image.configs.get((GROUP_RESOURCE, group_id), {})
+        overrides = self._state.image.configs.get((GROUP_RESOURCE, group_id), {})
 
         def number(name: str) -> int:
-            return settings.group_int(f"streams.{name}", own)
+            return settings.group_int(f"streams.{name}", overrides)
 
         return StreamsSettings(
-            *settings.group_session("streams", own),
+            *settings.group_session("streams", overrides),
             number("initial.rebalance.delay.ms"),
             number("num.standby.replicas"),
             number("task.offset.interval.ms"),
             number("acceptable.recovery.lag"),
-            tuple(items(own.get(RACK_TAGS, settings.text(f"group.{RACK_TAGS}")))),
+            tuple(items(overrides.get(RACK_TAGS, settings.text(f"group.{RACK_TAGS}")))),
             settings.int("group.streams.max.size"),
         )
 

@@ -334,8 +334,8 @@ class Replicas(msgspec.Struct, eq=False):
         replica.log.dropped_files.clear()
 
     def _move(self, turn: Turn, directory: str, suffix: str) -> str:
-        ending = f".{self._random.getrandbits(128):032x}-{suffix}"
-        target = directory[: _NAME_BYTES - len(ending)] + ending
+        tail = f".{self._random.getrandbits(128):032x}-{suffix}"
+        target = directory[: _NAME_BYTES - len(tail)] + tail
         turn.disk.append(Rename(directory, target))
         self.moved.add(directory)
         return target

@@ -215,11 +215,11 @@ class RequestFaults(msgspec.Struct, eq=False):
         return rest
 
     def _count(self, number: int, client_id: str) -> None:
-        news = self._unreported.setdefault(number, FaultStruck(number))
-        news.requests += 1
+        hits = self._unreported.setdefault(number, FaultStruck(number))
+        hits.requests += 1
         client_id = client_id[:NAME_CHARACTERS]
-        if client_id not in news.client_ids and len(news.client_ids) < STRUCK_CLIENTS_MAX:
-            news.client_ids.append(client_id)
+        if client_id not in hits.client_ids and len(hits.client_ids) < STRUCK_CLIENTS_MAX:
+            hits.client_ids.append(client_id)
 
     def finished(self, number: int) -> None:
         """Count a request towards the `times` of its fault. A late one counts when its delay is
@@ -230,8 +230,8 @@ class RequestFaults(msgspec.Struct, eq=False):
 
     def report(self, turn: Turn) -> None:
         """Send the supervisor one message for each fault that requests have met in this turn."""
-        for news in self._unreported.values():
-            turn.send(SUPERVISOR, news)
+        for hits in self._unreported.values():
+            turn.send(SUPERVISOR, hits)
         self._unreported.clear()
 
     def name_leaders(self, call: Call, response: Any) -> None:
@@ -289,7 +289,7 @@ class RequestFaults(msgspec.Struct, eq=False):
                 return False
             session = self._session(call, request)
             cached = session.partitions.values() if session else ()
-            if any(_is_meant(fault, each.name, each.wanted.partition) for each in cached):
+            if any(_is_meant(fault, part.name, part.wanted.partition) for part in cached):
                 return True
         if not fault.topic:
             return True

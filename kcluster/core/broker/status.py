@@ -157,13 +157,13 @@ class Status(msgspec.Struct, eq=False):
 
     def _open_transactions(self, turn: Turn) -> list[monitoring.CoordinatedTransaction]:
         ahead_ms = turn.clock.ahead_ms  # what reads this computes ages with the real time
-        found = [
+        transactions = [
             monitoring.CoordinatedTransaction(id, txn.producer.id, txn.started_ms - ahead_ms)
             for shard in self._transactions.shards.values()
             for id, entry in shard.open.items()
             if turn.wall_ms - (txn := entry.transaction).started_ms > OPEN_MS
         ]
-        return sorted(found, key=lambda each: each.started_ms)[:TRANSACTIONS_MAX]
+        return sorted(transactions, key=lambda described: described.started_ms)[:TRANSACTIONS_MAX]
 
     def _counters(self, now_ms: int) -> monitoring.Counters:
         self._traffic.keep(self._state.image.topics)

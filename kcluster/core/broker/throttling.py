@@ -48,7 +48,7 @@ def _rate_of(image: ClusterImage, settings: Settings, broker: int) -> int | None
 
 def _leaders_of_laggards(image: ClusterImage) -> dict[int, set[int]]:
     """For each broker that has throttled replicas out of sync: the leaders of their partitions."""
-    found: dict[int, set[int]] = {}
+    leaders: dict[int, set[int]] = {}
     for name, topic in image.topics.items():
         throttled = throttled_replicas(
             image.overrides(TOPIC_RESOURCE, name).get(FOLLOWER_REPLICAS, "")
@@ -58,5 +58,5 @@ def _leaders_of_laggards(image: ClusterImage) -> dict[int, set[int]]:
         for index, state in topic.partitions.items():
             for id in state.replicas:
                 if id not in state.isr and has_replica(throttled, index, id):
-                    found.setdefault(id, set()).add(state.leader)
-    return found
+                    leaders.setdefault(id, set()).add(state.leader)
+    return leaders

@@ -147,7 +147,7 @@ class TransactionalProduce:
             waiting = queue[0]
             if self._unverified(key, waiting):
                 # librdkafka sends a request for each partition, so ask about those behind as well.
-                partitions = {tp: None for each in queue for tp in self._unverified(key, each)}
+                partitions = {tp: None for queued in queue for tp in self._unverified(key, queued)}
                 try:
                     self._ask(turn, key, list(partitions), adds=waiting.adds)
                     return

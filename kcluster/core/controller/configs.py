@@ -193,7 +193,7 @@ _TOPIC_CONFIG, _DYNAMIC_DEFAULT, _STATIC, _DEFAULT = 1, 3, 4, 5
 
 def effective_configs(settings: Settings, overrides: dict[str, str]) -> list[tuple[str, str, int]]:
     """Return (name, value, source) for each setting of a topic, sorted by name."""
-    found = []
+    configs = []
     for name, definition in sorted(settings.definitions.topics.items()):
         if not definition.is_listed and name not in overrides:
             continue
@@ -204,5 +204,5 @@ def effective_configs(settings: Settings, overrides: dict[str, str]) -> list[tup
             source = _DYNAMIC_DEFAULT
         elif any(synonym in settings.static for synonym in synonyms_of(definition.synonym)):
             source = _STATIC
-        found.append((name, settings.topic_text(name, overrides), source))
-    return found
+        configs.append((name, settings.topic_text(name, overrides), source))
+    return configs

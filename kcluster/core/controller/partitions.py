@@ -103,8 +103,8 @@ class Partitions:
         value = int(self.settings.topic_text(MIN_ISR, overrides))
         if MIN_ISR not in overrides and is_before(self.settings.like_kafka, STORES_MIN_ISR):
             for broker_id in self.image.brokers:
-                own = self.image.overrides(BROKER_RESOURCE, str(broker_id))
-                value = min(value, int(own.get(MIN_ISR, value)))
+                configs = self.image.overrides(BROKER_RESOURCE, str(broker_id))
+                value = min(value, int(configs.get(MIN_ISR, value)))
         return value
 
     def allows_unclean(self, topic: TopicImage) -> bool:

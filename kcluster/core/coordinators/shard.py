@@ -228,9 +228,9 @@ class Shard(ABC):
 
     def _serve_waiting(self, turn: Turn) -> None:
         waiting, self.waiting = self.waiting, {}
-        for each in waiting:
-            self.deadlines.remove(each)
-            each.serve(turn)
+        for request in waiting:
+            self.deadlines.remove(request)
+            request.serve(turn)
 
     def check_active(self) -> None:
         """Raise ApiError unless the shard is loaded and open."""

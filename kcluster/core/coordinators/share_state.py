@@ -71,9 +71,9 @@ class ShareStateShard(Shard):
     # --- loading and closing --------------------------------------------------------------
 
     def replay(self, key: bytes, value: bytes, offset: int, producer_id: int) -> None:
-        found = records.decode_key(key)
-        if found is not None:
-            named = ShareKey(found.group_id, found.topic_id, found.partition)
+        decoded = records.decode_key(key)
+        if decoded is not None:
+            named = ShareKey(decoded.group_id, decoded.topic_id, decoded.partition)
             self.states[named] = records.decode_value(value)
 
     def loaded(self, turn: Turn, took_ms: int) -> None:

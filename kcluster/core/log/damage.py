@@ -74,9 +74,9 @@ def find_batch_after(files: Files, path: str, position: int, end: int, base_offs
         chunk = files.read(path, at, min(CHUNK_BYTES, end - at))
         if len(chunk) < HEADER_BYTES:
             return -1
-        found = chunk.find(MAGIC, MAGIC_POSITION)
-        while 0 <= found <= len(chunk) - (HEADER_BYTES - MAGIC_POSITION):
-            start = found - MAGIC_POSITION
+        magic_at = chunk.find(MAGIC, MAGIC_POSITION)
+        while 0 <= magic_at <= len(chunk) - (HEADER_BYTES - MAGIC_POSITION):
+            start = magic_at - MAGIC_POSITION
             header = HEADER.unpack_from(chunk, start)
             size = size_of(header)
             if (
@@ -87,6 +87,6 @@ def find_batch_after(files: Files, path: str, position: int, end: int, base_offs
                 batch = files.read(path, at + start, size)
                 if len(batch) == size and check_crc(batch, 0, size):
                     return at + start
-            found = chunk.find(MAGIC, found + 1)
+            magic_at = chunk.find(MAGIC, magic_at + 1)
         at += max(len(chunk) - HEADER_BYTES + 1, 1)
     return -1

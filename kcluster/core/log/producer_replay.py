@@ -56,10 +56,10 @@ def _newest_snapshot(log: LogState, upto: int) -> Producers:
     for candidate in reversed(log.snapshots.offsets):
         if not log.chain.bases[0] <= candidate <= upto:
             continue
-        found = log.snapshots.read(candidate)
+        snapshot = log.snapshots.read(candidate)
         # If a snapshot is missing or damaged, an older one and more batches give the same state.
-        if found is not None:
-            producers, offset = found, candidate
+        if snapshot is not None:
+            producers, offset = snapshot, candidate
             break
     producers.end_offset = offset
     return producers

@@ -45,10 +45,10 @@ class ProducerSnapshots:
         batches from `offset` on."""
         path = self.path(offset)
         try:
-            found = Producers.decode(self._files.read(path, 0, max(self._files.size(path), 0)))
+            producers = Producers.decode(self._files.read(path, 0, max(self._files.size(path), 0)))
         except CorruptLogError:
             return None
-        return found if found.end_offset <= offset else None
+        return producers if producers.end_offset <= offset else None
 
     def find(self, turn: Turn, offset: int) -> Producers | None:
         """Return the snapshot at `offset`, also if this turn has yet to write it. Otherwise this is
@@ -75,6 +75,6 @@ class ProducerSnapshots:
 
     def drop_below(self, offset: int) -> list[str]:
         """Forget the snapshots below `offset`. Returns their files, which the caller deletes."""
-        dropped = [each for each in self.offsets if each < offset]
+        dropped = [old for old in self.offsets if old < offset]
         del self.offsets[: len(dropped)]
-        return [self.path(each) for each in dropped]
+        return [self.path(old) for old in dropped]

@@ -393,6 +393,6 @@ class Producers:
                 first = (last - delta) & SEQUENCE_MASK
                 known.batches.append((first, last, end - delta, end, timestamp))
                 producers.end_offset = max(producers.end_offset, end + 1)
-        transactions.open = dict(sorted(transactions.open.items(), key=lambda each: each[1]))
+        transactions.open = dict(sorted(transactions.open.items(), key=lambda item: item[1]))
         transactions.decode_ended(data[entries_end:])
         return producers

@@ -29,11 +29,11 @@ def check_pushed(tp: TopicPartition, buffer: Buffer, expected: int, epoch: int) 
         if crc_of(view[position + CRC_START : position + size]) != header[Field.CRC]:
             raise CorruptLogError(f"{tp}: the pushed batch at {expected} has a wrong CRC")
         if header[Field.BASE_OFFSET] != expected or header[Field.LAST_OFFSET_DELTA] < 0:
-            found = header[Field.BASE_OFFSET]
-            raise CorruptLogError(f"{tp}: a pushed batch has offset {found}, not {expected}")
+            actual = header[Field.BASE_OFFSET]
+            raise CorruptLogError(f"{tp}: a pushed batch has offset {actual}, not {expected}")
         if header[Field.LEADER_EPOCH] < epoch:
-            found = header[Field.LEADER_EPOCH]
-            raise CorruptLogError(f"{tp}: a pushed batch has epoch {found}, after {epoch}")
+            actual = header[Field.LEADER_EPOCH]
+            raise CorruptLogError(f"{tp}: a pushed batch has epoch {actual}, after {epoch}")
         epoch = header[Field.LEADER_EPOCH]
         expected += header[Field.LAST_OFFSET_DELTA] + 1
         headers.append(header)

@@ -173,9 +173,9 @@ def _producers_below(log: LogState, turn: Turn, offset: int) -> Producers:
     # Compaction deletes the snapshots of the segments that it has cleaned, but leaves a later one.
     for candidate in log.snapshots.offsets:
         if offset <= candidate <= max(offset, log.high_watermark):
-            found = log.snapshots.find(turn, candidate)
-            if found is not None:
-                return found if candidate == offset else found.below(offset)
+            snapshot = log.snapshots.find(turn, candidate)
+            if snapshot is not None:
+                return snapshot if candidate == offset else snapshot.below(offset)
     try:
         return producers_at(log, offset)
     except CorruptLogError:

@@ -58,9 +58,9 @@ def checked_batches(
         if not check_crc(chunk, at, size):
             raise CorruptLogError(f"{path}: wrong CRC of the batch at {position}")
         if header[Field.BASE_OFFSET] != expected or header[Field.LAST_OFFSET_DELTA] < 0:
-            found = header[Field.BASE_OFFSET]
+            actual = header[Field.BASE_OFFSET]
             raise CorruptLogError(
-                f"{path}: the batch at {position} has offset {found}, not {expected}"
+                f"{path}: the batch at {position} has offset {actual}, not {expected}"
             )
         epoch = header[Field.LEADER_EPOCH]
         if epoch < last_epoch:

@@ -40,13 +40,13 @@ class Segments:
     def aborted_transactions(self, offset: int, upto: int) -> list[AbortedTransaction]:
         """Return the aborted transactions that began before `upto`, and whose marker is at or above
         `offset`."""
-        found: list[AbortedTransaction] = []
+        aborted: list[AbortedTransaction] = []
         for segment in self.items[self.locate(offset) :]:
             more, is_complete = segment.aborted.find(offset, upto)
-            found += more
+            aborted += more
             if is_complete:
                 break
-        return found
+        return aborted
 
     def synced_from(self, offset: int) -> int:
         """Return the exclusive end of the durable records, if all records below `offset` are

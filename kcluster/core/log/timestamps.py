@@ -30,9 +30,9 @@ def offset_for_timestamp(log: LogState, timestamp: int) -> tuple[int, int, int] 
         for position, header in segment.headers(start, segment.written_size):
             if header[Field.MAX_TIMESTAMP] < timestamp or not header[Field.RECORD_COUNT]:
                 continue
-            for offset, found in _times(log, segment, position, header):
-                if found >= timestamp and offset >= log.log_start_offset:
-                    return offset, found, header[Field.LEADER_EPOCH]
+            for offset, record_ms in _times(log, segment, position, header):
+                if record_ms >= timestamp and offset >= log.log_start_offset:
+                    return offset, record_ms, header[Field.LEADER_EPOCH]
     return None
 
 
@@ -60,10 +60,10 @@ def _largest_of(log: LogState, segment: Segment) -> tuple[int, int]:
     _, header = next(segment.headers(at, segment.written_size))
     if not header[Field.RECORD_COUNT] or header[Field.BASE_OFFSET] < log.log_start_offset:
         # The largest timestamp belongs to records that compaction or the log start has removed.
-        found = _latest_batch(log, segment)
-        if found is None:
+        batch = _latest_batch(log, segment)
+        if batch is None:
             return -1, -1
-        at, header, timestamp = found
+        at, header, timestamp = batch
     for record_offset, record_ms in _times(log, segment, at, header):
         if record_ms == timestamp and record_offset >= log.log_start_offset:
             return timestamp, record_offset
@@ -74,7 +74,7 @@ def _largest_of(log: LogState, segment: Segment) -> tuple[int, int]:
 def _latest_batch(log: LogState, segment: Segment) -> tuple[int, Header, int] | None:
     """Return (position, header, largest timestamp) of the batch with the latest remaining
     record."""
-    found: tuple[int, Header, int] | None = None
+    latest: tuple[int, Header, int] | None = None
     start, _ = segment.find(max(log.log_start_offset, segment.base_offset))
     for at, header in segment.headers(start, segment.written_size):
         timestamp = header[Field.MAX_TIMESTAMP] if header[Field.RECORD_COUNT] else -1
@@ -83,9 +83,9 @@ def _latest_batch(log: LogState, segment: Segment) -> tuple[int, Header, int] | 
             timestamp = max(
                 (ms for offset, ms in times if offset >= log.log_start_offset), default=-1
             )
-        if timestamp >= 0 and (found is None or timestamp > found[2]):
-            found = at, header, timestamp
-    return found
+        if timestamp >= 0 and (latest is None or timestamp > latest[2]):
+            latest = at, header, timestamp
+    return latest
 
 
 def _times(

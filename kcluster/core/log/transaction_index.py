@@ -72,13 +72,13 @@ class TransactionIndex:
         """Return the aborted transactions that began before `upto`, and whose marker is at or above
         `offset`. The second value says whether the indexes of later segments have no more of
         them."""
-        found: list[AbortedTransaction] = []
+        overlapping: list[AbortedTransaction] = []
         for aborted in self._entries(self._number(offset)):
             if aborted.first_offset < upto:
-                found.append(aborted)
+                overlapping.append(aborted)
             if aborted.last_stable_offset >= upto:
-                return found, True
-        return found, False
+                return overlapping, True
+        return overlapping, False
 
     def add(self, aborted: AbortedTransaction) -> None:
         """Add a transaction, unless the index has it already. That is the case when the state of

@@ -126,8 +126,10 @@ def _follow_cut(log: LogState, turn: Turn) -> None:
 
 
 def _lower_recovery_point(log: LogState, turn: Turn, offset: int) -> None:
-    is_told = offset < max(log.syncs.flushed_end, log.log_start_offset, log.high_watermark)
-    if is_told and log.lower_recovery_point is not None:
+    is_below_checkpoint = offset < max(
+        log.syncs.flushed_end, log.log_start_offset, log.high_watermark
+    )
+    if is_below_checkpoint and log.lower_recovery_point is not None:
         log.lower_recovery_point(turn, log, offset)
 
 

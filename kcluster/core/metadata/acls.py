@@ -136,13 +136,13 @@ class Acls:
     def about(self, resource: Resource, name: str) -> list[Acl]:
         """Return the ACLs that apply to one resource, those with its whole name first."""
         by_name = self._by_name
-        found = [*by_name.get((resource, Pattern.LITERAL, name), ())]
+        acls = [*by_name.get((resource, Pattern.LITERAL, name), ())]
         for size in sorted(self._prefix_sizes.get(resource, ()), reverse=True):
             if size <= len(name):
-                found += by_name.get((resource, Pattern.PREFIXED, name[:size]), ())
+                acls += by_name.get((resource, Pattern.PREFIXED, name[:size]), ())
         if name != EVERYTHING:
-            found += by_name.get((resource, Pattern.LITERAL, EVERYTHING), ())
-        return found
+            acls += by_name.get((resource, Pattern.LITERAL, EVERYTHING), ())
+        return acls
 
 
 class Authorizer:
@@ -152,12 +152,12 @@ class Authorizer:
     def __init__(self, super_users: str, allows_without_acls: bool) -> None:
         """Create an authorizer. `super_users` is the value of the setting `super.users`:
         principals, separated by `;`."""
-        principals = {each.strip() for each in super_users.split(";")}
+        principals = {name.strip() for name in super_users.split(";")}
         # A principal of another type names no user. Old directories may have names without a type.
         self._super_users = {
-            each.removeprefix(USER_PREFIX)
-            for each in principals
-            if each.startswith(USER_PREFIX) or (each and ":" not in each)
+            name.removeprefix(USER_PREFIX)
+            for name in principals
+            if name.startswith(USER_PREFIX) or (name and ":" not in name)
         }
         self._super_users.add(ADMIN)
         self._allows_without_acls = allows_without_acls

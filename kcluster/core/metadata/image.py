@@ -206,7 +206,7 @@ class ClusterImage:
         for entity, quotas in sorted(self.quotas.items(), key=_by_entity):
             out += [r.QuotaChanged(entity, key, value) for key, value in sorted(quotas.items())]
         for user, credentials in sorted(self.credentials.items()):
-            out += [r.ScramCredentialChanged(user, *each) for each in sorted(credentials.items())]
+            out += [r.ScramCredentialChanged(user, *item) for item in sorted(credentials.items())]
         out += [r.AclCreated(acl) for acl in sorted(self.acls)]
         if self.next_producer_id:
             out.append(r.ProducerIdsAllocated(self.next_producer_id))

@@ -214,7 +214,7 @@ class MetadataLog(msgspec.Struct, eq=False):
         """Return the content of the newest undamaged snapshot, or b"" without one. Sets
         `snapshot_offset`, and `_previous_snapshot` to the offset of the undamaged one before it."""
         names = [name for name in self.files.list(self.directory) if name.endswith(snapshot.SUFFIX)]
-        found = b""
+        newest = b""
         for name in sorted(names, reverse=True):
             path = f"{self.directory}/{name}"
             data = self.files.read(path, 0, max(self.files.size(path), 0))
@@ -225,11 +225,11 @@ class MetadataLog(msgspec.Struct, eq=False):
             except CorruptLogError as error:
                 turn.trace(Warned(f"{path} is not used: {error}", WarningKind.FILE_IGNORED))
                 continue
-            if found:
+            if newest:
                 self._previous_snapshot = offset
                 break
-            found, self.snapshot_offset = data, offset
-        return found
+            newest, self.snapshot_offset = data, offset
+        return newest
 
     def _read_committed(self, turn: Turn) -> int:
         """Read the committed offset from its file. Returns 0 if the file is missing or damaged."""

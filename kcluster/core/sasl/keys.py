@@ -78,13 +78,13 @@ def read_keys(data: bytes) -> list[Key]:
     listed = document.get("keys") if isinstance(document, dict) else None
     if not isinstance(listed, list):
         raise ValueError('it is not a JSON web key set, as in {"keys": [{"kty": "RSA", ...}]}')
-    found = []
+    keys = []
     for number, key in enumerate(listed[:KEYS_MAX], 1):
         try:
-            found += _read_key(key)
+            keys += _read_key(key)
         except (TypeError, KeyError, AttributeError, InvalidToken):
             raise ValueError(f"number {number} of its keys is not a JSON web key") from None
-    return found
+    return keys
 
 
 def _read_key(key: dict[str, Any]) -> list[Key]:
@@ -129,8 +129,8 @@ def check_signature(
         raise InvalidToken(f"the broker has no key with the id {str(id)[:50]!r} (kid)")
     fitting = [key for key in named if key.kind == algorithm.kind and key.algorithm in (None, name)]
     if not fitting:
-        found = ", ".join(dict.fromkeys(str(key.algorithm or key.kind) for key in named))
-        raise InvalidToken(f"{name} needs another key ({algorithm.kind}), and not one for {found}")
+        kinds = ", ".join(dict.fromkeys(str(key.algorithm or key.kind) for key in named))
+        raise InvalidToken(f"{name} needs another key ({algorithm.kind}), and not one for {kinds}")
     lengths = {key.signature_bytes for key in fitting}
     if len(signature) not in lengths:
         wanted = " or ".join(map(str, sorted(lengths)))

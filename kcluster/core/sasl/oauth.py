@@ -39,10 +39,10 @@ class OauthExchange:
     def evaluate(self, message: bytes) -> Accepted | Challenge | Rejected:
         if self._refused is not None:
             return self._refused
-        found = _FIRST.fullmatch(message.decode("utf-8", "replace"))
-        if found is None:
+        match = _FIRST.fullmatch(message.decode("utf-8", "replace"))
+        if match is None:
             return Rejected("the first message is not one of OAUTHBEARER, in ASCII")
-        pairs = found["pairs"].split("\x01")
+        pairs = match["pairs"].split("\x01")
         values = [pair.removeprefix("auth=") for pair in pairs if pair.startswith("auth=")]
         bearer = _BEARER.fullmatch(values[0]) if len(values) == 1 else None
         if bearer is None:
@@ -52,7 +52,7 @@ class OauthExchange:
         except InvalidToken as error:
             self._refused = Rejected(str(error), text=INVALID.decode())
             return Challenge(INVALID)
-        authorized = (found["authorized"] or "").replace("=2C", ",").replace("=3D", "=")
+        authorized = (match["authorized"] or "").replace("=2C", ",").replace("=3D", "=")
         if authorized not in ("", user):
             return Rejected("the authorization id names another user", user)
         return Accepted(user, ends_ms=ends_ms)

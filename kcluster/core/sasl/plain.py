@@ -49,8 +49,8 @@ class PasswordCheck:
     def run(self) -> Accepted | Rejected:
         salt, iterations = self._credential.salt, self._credential.iterations
         salted = hashlib.pbkdf2_hmac(HASHES[self._mechanism], self._key, salt, iterations)
-        given = credential_of(salted, salt, iterations, self._mechanism)
-        is_right = hmac.compare_digest(given.stored_key, self._credential.stored_key)
+        derived = credential_of(salted, salt, iterations, self._mechanism)
+        is_right = hmac.compare_digest(derived.stored_key, self._credential.stored_key)
         if not self._is_known:
             return Rejected("there is no such user", self._user, INVALID)
         if not is_right:

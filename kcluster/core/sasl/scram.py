@@ -107,17 +107,17 @@ class ScramExchange:
         return self._end(text, self._credential)
 
     def _begin(self, text: str) -> StepResult:
-        found = _FIRST.fullmatch(text)
-        user = None if found is None else _name(found["user"])
-        if found is None or user is None:
+        match = _FIRST.fullmatch(text)
+        user = None if match is None else _name(match["user"])
+        if match is None or user is None:
             return Rejected("the first message is not one of SCRAM without channel binding")
         if not user.isascii():
             return Rejected("Kafka's SCRAM accepts only user names in ASCII", user)
         if not text.isascii() or "\0" in text:
             return Rejected("the first message has a character that Kafka does not accept", user)
-        if found["authorized"] and _name(found["authorized"]) != user:
+        if match["authorized"] and _name(match["authorized"]) != user:
             return Rejected("the authorization id names another user", user)
-        if ",tokenauth=true" in found["extensions"].lower():
+        if ",tokenauth=true" in match["extensions"].lower():
             return Rejected("delegation tokens are not supported", user)
         credential = self._credentials.get(user, {}).get(self._mechanism)
         self._is_known = credential is not None
@@ -125,30 +125,30 @@ class ScramExchange:
         if credential is None:
             credential = pretended(user, self._secret, self._mechanism)
         self._credential = credential
-        nonces = found["nonce"] + self._nonce
+        nonces = match["nonce"] + self._nonce
         self._nonces_hash = hashlib.sha256(nonces.encode()).digest()
         salt = base64.b64encode(credential.salt).decode()
         reply = f"r={nonces},s={salt},i={credential.iterations}"
         self._signatures = [
-            hmac.new(key, f"{found['bare']},{reply},".encode(), HASHES[self._mechanism])
+            hmac.new(key, f"{match['bare']},{reply},".encode(), HASHES[self._mechanism])
             for key in (credential.stored_key, credential.server_key)
         ]
         return Challenge(reply.encode())
 
     def _end(self, text: str, credential: ScramCredential) -> StepResult:
-        found = _LAST.fullmatch(text)
-        if found is None:
+        match = _LAST.fullmatch(text)
+        if match is None:
             return Rejected("the last message is not one of SCRAM", self._user)
-        if hashlib.sha256(found["nonce"].encode()).digest() != self._nonces_hash:
+        if hashlib.sha256(match["nonce"].encode()).digest() != self._nonces_hash:
             return Rejected("the nonce is not that of this exchange", self._user)
         try:
-            proof = base64.b64decode(found["proof"], validate=True)
+            proof = base64.b64decode(match["proof"], validate=True)
         except (binascii.Error, ValueError):
             proof = b""
         name = HASHES[self._mechanism]
-        for each in self._signatures:
-            each.update(found["unproven"].encode())
-        signature, own_signature = (each.digest() for each in self._signatures)
+        for mac in self._signatures:
+            mac.update(match["unproven"].encode())
+        signature, own_signature = (mac.digest() for mac in self._signatures)
         client_key = bytes(a ^ b for a, b in zip(proof, signature, strict=False))
         is_right = hmac.compare_digest(
             hashlib.new(name, client_key).digest(), credential.stored_key
@@ -162,5 +162,5 @@ class ScramExchange:
 
 def _name(escaped: str) -> str | None:
     """The user in a message, where `,` and `=` are escaped; None when another `=` is in it."""
-    name = re.sub("=2C|=3D", lambda found: _UNESCAPED[found[0]], escaped)
+    name = re.sub("=2C|=3D", lambda match: _UNESCAPED[match[0]], escaped)
     return None if "=" in re.sub("=2C|=3D", "", escaped) else name

@@ -140,9 +140,9 @@ def _check_audience(claim: object, expected: Sequence[str]) -> None:
             )
         return
     named = claim if isinstance(claim, list) else [claim]
-    if not all(isinstance(each, str | None) for each in named):
+    if not all(isinstance(audience, str | None) for audience in named):
         raise InvalidToken("aud is not text")
-    if not any(each in named for each in expected):
+    if not any(audience in named for audience in expected):
         raise InvalidToken("it is for another audience (aud)")
 
 
@@ -150,9 +150,9 @@ def _check_scopes(claim: object, name: str) -> None:
     """Raise InvalidToken if a scope is empty, is not a string, or occurs twice. Kafka takes a
     string as one scope, and ignores a claim that is neither a string nor a list."""
     scopes = [claim] if isinstance(claim, str) else claim if isinstance(claim, list) else []
-    if not all(isinstance(each, str) and each.strip(BLANKS) for each in scopes):
+    if not all(isinstance(scope, str) and scope.strip(BLANKS) for scope in scopes):
         raise InvalidToken(f"it has a scope that is empty or not text ({name})")
-    if len({each.strip(BLANKS) for each in scopes}) < len(scopes):
+    if len({scope.strip(BLANKS) for scope in scopes}) < len(scopes):
         raise InvalidToken(f"it has the same scope twice ({name})")
 
 

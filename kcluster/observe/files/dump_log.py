@@ -161,14 +161,14 @@ def _batch_with_records(
         yield _batch(position, header, is_crc_ok=True)
         yield Flaw(position, f"the CRC is correct, but the records cannot be read: {error}")
         return
-    shown = [show_record(record, topic, is_control=header.is_control) for record in decoded]
-    yield _batch(position, header, shown, is_crc_ok=True)
+    fields = [show_record(record, topic, is_control=header.is_control) for record in decoded]
+    yield _batch(position, header, fields, is_crc_ok=True)
 
 
 def _batch(
     position: int,
     header: BatchHeader,
-    shown: list[dict[str, Any]] | None = None,
+    json_records: list[dict[str, Any]] | None = None,
     *,
     is_crc_ok: bool,
 ) -> Batch:
@@ -191,7 +191,7 @@ def _batch(
         header.size,
         header.crc,
         is_crc_ok,
-        shown,
+        json_records,
     )
 
 
@@ -201,29 +201,29 @@ def _batch(
 def show_record(record: Record, topic: str, *, is_control: bool = False) -> dict[str, Any]:
     """A record as JSON values. Keys and values are text, or base64 in `key_base64` and
     `value_base64`. Those of the metadata log and of the internal topics are decoded."""
-    shown: dict[str, Any] = {"offset": record.offset, "timestamp": record.timestamp}
+    fields: dict[str, Any] = {"offset": record.offset, "timestamp": record.timestamp}
     if is_control and record.key is not None:
         marker = decode_marker(record)
         if marker is not None:
-            return shown | {
+            return fields | {
                 "marker": "commit" if marker.is_commit else "abort",
                 "coordinator_epoch": marker.coordinator_epoch,
             }
     if topic == metadata_log.DIRECTORY.rpartition("-")[0]:
-        return shown | _metadata(record)
-    shown |= _key_and_value(record, None if is_control and topic == OFFSETS_TOPIC else topic)
+        return fields | _metadata(record)
+    fields |= _key_and_value(record, None if is_control and topic == OFFSETS_TOPIC else topic)
     if record.headers:
-        shown["headers"] = header_list(record.headers)
-    return shown
+        fields["headers"] = header_list(record.headers)
+    return fields
 
 
 def show_metadata(record: records.Record) -> dict[str, Any]:
     """Convert a metadata record to JSON values, leaving out the SCRAM keys that are derived from
     passwords."""
-    shown: dict[str, Any] = msgspec.to_builtins(record)
+    fields: dict[str, Any] = msgspec.to_builtins(record)
     if isinstance(record, records.ScramCredentialChanged) and record.credential is not None:
-        shown["credential"] = {"iterations": record.credential.iterations}
-    return shown
+        fields["credential"] = {"iterations": record.credential.iterations}
+    return fields
 
 
 def _metadata(record: Record) -> dict[str, Any]:
@@ -231,13 +231,13 @@ def _metadata(record: Record) -> dict[str, Any]:
         decoded = records.decode(record.value or b"")
     except msgspec.DecodeError as error:
         return {**content_field("value", record.value), "problem": str(error)}
-    shown: dict[str, Any] = {"metadata": show_metadata(decoded)}
+    fields: dict[str, Any] = {"metadata": show_metadata(decoded)}
     if isinstance(decoded, records.TopicCreated | records.TopicDeleted | records.PartitionChanged):
-        shown["metadata"]["topic_id"] = topic_id_text(decoded.topic_id)
+        fields["metadata"]["topic_id"] = topic_id_text(decoded.topic_id)
     for name, value in record.headers:
         if name == segments.COMMITTED and value is not None:
-            shown["committed"] = int.from_bytes(value, "big")
-    return shown
+            fields["committed"] = int.from_bytes(value, "big")
+    return fields
 
 
 def _key_and_value(record: Record, topic: str | None) -> dict[str, Any]:

@@ -50,8 +50,8 @@ def codec_named(name: str) -> str:
     if wanted in (AUTO, BINARY):
         return wanted
     try:
-        found = codecs.lookup(wanted)
-        "".encode(found.name)  # LookupError for codecs that are not for text, such as base64
+        codec = codecs.lookup(wanted)
+        "".encode(codec.name)  # LookupError for codecs that are not for text, such as base64
     except (LookupError, ValueError):
         raise InvalidInput(
             f"there is no encoding {name!r}",
@@ -59,7 +59,7 @@ def codec_named(name: str) -> str:
             " shift_jis and the other text encodings of Python",
             "--encoding windows-1252",
         ) from None
-    return found.name
+    return codec.name
 
 
 def marked(content: bytes, *, is_json: bool = False) -> tuple[str, int] | None:
@@ -112,8 +112,8 @@ def read_toml(file: Path, hint: str = "") -> dict[str, Any]:
         raise InvalidInput(f"cannot read {file}", error.strerror or str(error), hint) from None
     except tomllib.TOMLDecodeError as error:
         # Before Python 3.14, tomllib has the number of the line only in its message.
-        found = re.search(r"at line (\d+)", str(error))
-        line = text.split("\n")[int(found[1]) - 1] if found else ""
+        match = re.search(r"at line (\d+)", str(error))
+        line = text.split("\n")[int(match[1]) - 1] if match else ""
         odd = odd_character(line.partition("#")[0])
         why = f"{error}: there is {odd}" if odd else str(error)
         raise InvalidInput(f"{file} is not valid TOML", why, hint) from None
@@ -189,8 +189,8 @@ class LineReader:
 
     def _begin(self, content: bytes) -> bytes:
         self._has_begun, self._head = True, b""
-        found = marked(content, is_json=self._is_json)
-        self._name, length = found or ("utf-8" if self._wanted == AUTO else self._wanted, 0)
+        detected = marked(content, is_json=self._is_json)
+        self._name, length = detected or ("utf-8" if self._wanted == AUTO else self._wanted, 0)
         if self._name != "utf-8" or self._wanted != AUTO:
             self._decoder = codecs.getincrementaldecoder(self._name)("strict")
         return content[length:]
@@ -237,10 +237,10 @@ class LineReader:
             if not self._is_json and _CONTROL.search(line):
                 self._is_data = True
                 return None
-            shown = line[max(0, error.start - 12) : error.start + 12].decode("cp1252", "replace")
+            excerpt = line[max(0, error.start - 12) : error.start + 12].decode("cp1252", "replace")
             return InvalidInput(
                 f"line {number} is not UTF-8",
-                f"{_why(error)}; in Windows-1252 it would read {shown!r}",
+                f"{_why(error)}; in Windows-1252 it would read {excerpt!r}",
                 self._hint("windows-1252"),
             )
         return None

@@ -84,20 +84,20 @@ def parsed(line: bytes, number: int) -> Input:
     """Parse one JSON line as a record. Raises UsageError, which names the line, if it is not
     one."""
     try:
-        found = _DECODER.decode(line)
-        if found.headers or b"\\u" in line or any(line.count(name) > 1 for name in _NAMES):
+        record = _DECODER.decode(line)
+        if record.headers or b"\\u" in line or any(line.count(name) > 1 for name in _NAMES):
             _refuse_repeated(line)
-        if not found.value and found.value_base64 is msgspec.UNSET:
+        if not record.value and record.value_base64 is msgspec.UNSET:
             raise ValueError('it has no value; for a tombstone, write {..., "value": null}')
         return Input(
             number,
-            _from_json("value", found.value, found.value_base64),
-            _from_json("key", found.key, found.key_base64),
-            _headers(found),
-            found.partition,
-            None if found.timestamp == -1 else found.timestamp,
-            bytes(found.decoded) if found.decoded else b"",
-            bytes(found.key_decoded) if found.key_decoded else b"",
+            _from_json("value", record.value, record.value_base64),
+            _from_json("key", record.key, record.key_base64),
+            _headers(record),
+            record.partition,
+            None if record.timestamp == -1 else record.timestamp,
+            bytes(record.decoded) if record.decoded else b"",
+            bytes(record.key_decoded) if record.key_decoded else b"",
         )
     except msgspec.ValidationError as problem:
         raise _refusal(number, _plain(str(problem), line)) from None
@@ -107,10 +107,10 @@ def parsed(line: bytes, number: int) -> Input:
         raise _refusal(number, str(problem)) from None
 
 
-def _from_json(name: str, given: msgspec.Raw, coded: str | msgspec.UnsetType) -> bytes | None:
+def _from_json(name: str, field: msgspec.Raw, coded: str | msgspec.UnsetType) -> bytes | None:
     """The key or the value as bytes. A string becomes its text, and any other JSON value its JSON
     without spaces."""
-    raw = bytes(given)
+    raw = bytes(field)
     if not raw or coded is not msgspec.UNSET:
         return _content(name, "" if raw else msgspec.UNSET, coded)
     if raw == b"null":
@@ -145,10 +145,10 @@ def _headers(line: _Line) -> list[Header]:
         return [(n, None if v is None else v.encode()) for n, v in line.headers.items()]
     # `consume` writes both fields. `headers` is for programs that do not know `header_list`.
     headers: list[Header] = []
-    for each in line.header_list:
-        if each.value is msgspec.UNSET and each.value_base64 is msgspec.UNSET:
-            raise ValueError(f"header {each.name} has no value")
-        headers.append((each.name, _content("value", each.value, each.value_base64)))
+    for header in line.header_list:
+        if header.value is msgspec.UNSET and header.value_base64 is msgspec.UNSET:
+            raise ValueError(f"header {header.name} has no value")
+        headers.append((header.name, _content("value", header.value, header.value_base64)))
     return headers
 
 
@@ -169,7 +169,7 @@ def _refuse_repeated(line: bytes) -> None:
         seen.add(name)
         if name == "headers" and isinstance(value, list):
             names = [header for header, _ in value]
-            twice = next((each for each in names if names.count(each) > 1), None)
+            twice = next((key for key in names if names.count(key) > 1), None)
             if twice is not None and "header_list" not in dict(pairs):
                 raise ValueError(
                     f"it has the header {twice} twice, which needs a header_list:"
@@ -189,24 +189,24 @@ _WORDS: Final = {
 
 def _plain(problem: str, line: bytes) -> str:
     """An error message of msgspec, in words for users."""
-    if found := _UNKNOWN.search(problem):
-        name = found[1]
+    if match := _UNKNOWN.search(problem):
+        name = match[1]
         near = OTHER_NAMES.get(name) or next(
             iter(difflib.get_close_matches(name.lower(), FIELDS, 1, 0.6)), None
         )
         known = f"did you mean {near}?" if near else f"known are {', '.join(FIELDS)}"
         return f"it has an unknown field {name}; {known}"
-    if found := _BOUND.match(problem):
-        return f"{found[3]} is out of range"
-    if found := _EXPECTED.match(problem):
-        wanted = " or ".join(_WORDS.get(word, word) for word in found[1].split(" | "))
-        given = _WORDS.get(found[2], found[2])
-        if found[3]:
-            where = "the value of a header" if found[3] == "headers[...]" else found[3]
-            return f"{where} is {given}, not {wanted}"
+    if match := _BOUND.match(problem):
+        return f"{match[3]} is out of range"
+    if match := _EXPECTED.match(problem):
+        wanted = " or ".join(_WORDS.get(word, word) for word in match[1].split(" | "))
+        actual = _WORDS.get(match[2], match[2])
+        if match[3]:
+            where = "the value of a header" if match[3] == "headers[...]" else match[3]
+            return f"{where} is {actual}, not {wanted}"
         if line.lstrip().startswith(b"["):
             return "it is an array; write each record as an object on its own line (jq -c '.[]')"
-        return f"it is {given}, not an object"
+        return f"it is {actual}, not an object"
     return problem
 
 
@@ -218,7 +218,7 @@ def _no_json(line: bytes, problem: str) -> str:
             " (jq -c)"
         )
     why = problem.replace("JSON is malformed: ", "it is not JSON: ")
-    if found := _BYTE.search(problem):
-        odd = odd_character(line[int(found[1]) :].decode("utf-8", "replace")[:1])
+    if match := _BYTE.search(problem):
+        odd = odd_character(line[int(match[1]) :].decode("utf-8", "replace")[:1])
         why += f", which is {odd}" if odd else ""
     return why

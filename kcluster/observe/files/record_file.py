@@ -48,7 +48,7 @@ def read_records(path: Path, least: int, hint: str = "") -> list[jsonl.Input]:
             why = f"it needs between {least} and {RECORDS_MAX:,}; a few hundred are best"
             raise InvalidInput(f"it has {counted(len(lines), 'record')}", why)
         if _is_record(first) or 2 * sum(_is_record(line) for line, _ in lines) >= len(lines):
-            return [jsonl.parsed(*each) for each in lines]
+            return [jsonl.parsed(*entry) for entry in lines]
     except UsageError as error:
         raise error.reworded(f"{path}: {error.what}") from None
     return [jsonl.Input(number, line) for line, number in lines]
@@ -59,8 +59,8 @@ def misreading(path: Path, records: Sequence[jsonl.Input]) -> str:
     kcat -J output or CSV with a header. Return "" otherwise."""
     first = records[0].value or b""
     if {"topic", "partition", "offset", "payload"} <= (json_object(first) or {}).keys():
-        cure = "jq -c '{key, value: .payload}' converts them"
-        return f"{path} has envelopes of kcat -J, and each whole envelope becomes a value; {cure}"
+        fix = "jq -c '{key, value: .payload}' converts them"
+        return f"{path} has envelopes of kcat -J, and each whole envelope becomes a value; {fix}"
     if path.suffix.lower() in (".csv", ".tsv") and re.fullmatch(_HEADER, first):
         return f"{path} seems to begin with a header, which becomes a record like any other line"
     return ""

@@ -70,6 +70,6 @@ def json_line(consumed: ConsumerRecord, decoded: Mapping[str, bytes] | None = No
             for name, value in record.headers
         }
         listed = header_list(record.headers)
-        if len(line["headers"]) < len(listed) or any("value_base64" in each for each in listed):
+        if len(line["headers"]) < len(listed) or any("value_base64" in header for header in listed):
             line["header_list"] = listed
     return msgspec.json.encode(line) + b"\n"

@@ -59,11 +59,11 @@ class SegmentFile(msgspec.Struct, frozen=True):
 
 def partitions_of(directory: Path, broker: int) -> list[TopicPartition]:
     """The partitions in the directory of a broker or of the coordinator."""
-    own = data_dir(directory, broker)
+    root = data_dir(directory, broker)
     partitions = []
-    for name in ReadOnlyFiles(own).list(""):
+    for name in ReadOnlyFiles(root).list(""):
         topic, _, number = name.rpartition("-")
-        if topic and number.isdecimal() and (own / name).is_dir():
+        if topic and number.isdecimal() and (root / name).is_dir():
             partitions.append(TopicPartition(topic, int(number)))
     return sorted(partitions)
 
@@ -89,8 +89,8 @@ def read_segments(
 ) -> Iterator[SegmentFile]:
     """The segments of a replica, oldest first, without those that are deleted in the meantime.
     `real_ms`: the current time in ms since 1970. `clock`: that of the cluster."""
-    own = data_dir(directory, broker)
-    files = ReadOnlyFiles(own)
+    root = data_dir(directory, broker)
+    files = ReadOnlyFiles(root)
     bases = base_offsets(files.list(str(tp)), LOG)
     for base_offset in bases:
         path = f"{tp}/{file_name(base_offset, LOG)}"
@@ -118,7 +118,7 @@ def read_segments(
             else max(0, real_ms + clock.ahead_ms - totals.last_time_ms),
             base_offset == bases[-1],
             totals.epochs,
-            str(own / path),
+            str(root / path),
             problem,
         )
 

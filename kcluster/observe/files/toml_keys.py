@@ -47,7 +47,7 @@ def place_of(file: Path, keys: Sequence[str | int]) -> str:
     def depth(count: int) -> int:
         """Return how many of `keys` the first `count` lines contain. A multi-line value that begins
         in these lines is read to its end."""
-        found = 0
+        depth = 0
         value: Any = {}
         for end in range(count, min(count + VALUE_LINES_MAX, len(lines)) + 1):
             with contextlib.suppress(tomllib.TOMLDecodeError):
@@ -56,8 +56,8 @@ def place_of(file: Path, keys: Sequence[str | int]) -> str:
         with contextlib.suppress(LookupError, TypeError):
             for key in keys:
                 value = value[key]
-                found += 1
-        return found
+                depth += 1
+        return depth
 
     line = bisect.bisect_left(range(len(lines) + 1), depth(len(lines)), key=depth)
     return f"{file.name if file.parent == Path.cwd() else file}, line {line}"

@@ -117,7 +117,9 @@ def verify(cluster: Cluster, progress: Callable[[str, int, int], None] | None = 
         topic, state = partitions[tp]
         replicas, high_watermark = _replicas(cluster, topic, state, stored, reported)
         batches = _check_partition(cluster, topic, replicas, high_watermark)
-        return _Checked(replicas, batches, {damage for each in replicas for damage in each.found})
+        return _Checked(
+            replicas, batches, {damage for replica in replicas for damage in replica.found}
+        )
 
     reported = cluster.replica_states() if cluster.replica_states is not None else {}
     results: dict[TopicPartition, _Checked] = {}
@@ -163,12 +165,12 @@ def _replicas(
     tp = TopicPartition(topic.name, state.partition)
     replicas, high_watermarks = [], []
     for broker in state.replicas:
-        own = reported.get(broker, {}).get((tp.topic, tp.partition))
-        if own is not None and own.role == "offline":
+        live = reported.get(broker, {}).get((tp.topic, tp.partition))
+        if live is not None and live.role == "offline":
             continue
-        if own is not None:
-            is_in_sync, start, end = own.is_in_sync, own.log_start_offset, own.log_end_offset
-            high_watermarks.append(own.high_watermark)
+        if live is not None:
+            is_in_sync, start, end = live.is_in_sync, live.log_start_offset, live.log_end_offset
+            high_watermarks.append(live.high_watermark)
         else:
             is_in_sync, end = broker in state.isr, -1
             start = stored.get((broker, checkpoints.LOG_STARTS), {}).get(tp, 0)
@@ -186,12 +188,12 @@ def _check_partition(
     cluster: Cluster, topic: TopicImage, replicas: list[CheckedReplica], high_watermark: int
 ) -> int:
     """Check and compare the replicas. Returns the number of checked batches."""
-    is_compacted = any(cluster.is_compacted(topic.name, each.broker) for each in replicas)
+    is_compacted = any(cluster.is_compacted(topic.name, replica.broker) for replica in replicas)
     if not is_compacted and not topic.name.startswith("__"):
         batches = _compare_bytes(replicas, high_watermark)
-        if not any(each.was_compacted for each in replicas):
+        if not any(replica.was_compacted for replica in replicas):
             return batches
-        replicas[:] = [each.unchecked() for each in replicas]
+        replicas[:] = [replica.unchecked() for replica in replicas]
     return _compare_records(replicas, high_watermark)
 
 

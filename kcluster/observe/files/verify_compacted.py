@@ -63,8 +63,10 @@ class CompactedLog:
     def place_of(self, offset: int) -> tuple[str, int]:
         """(path, position) of the batch that has this record; (directory, -1) if there is none."""
         copy = self.replica.unchecked()
-        batch = next((each for each in check_log(copy) if each.last_offset >= offset), None)
-        if batch is not None and any(each.offset == offset for each in self._records(copy, batch)):
+        batch = next((stored for stored in check_log(copy) if stored.last_offset >= offset), None)
+        if batch is not None and any(
+            record.offset == offset for record in self._records(copy, batch)
+        ):
             return batch.path, batch.position
         return str(self.replica.tp), -1
 

@@ -153,8 +153,8 @@ def _indexes(
         if size < 0:
             if is_sealed:
                 replica.add(name, "is missing")
-        elif (found := kind.decode(files.read(name, 0, size))) is not None:
-            return found
+        elif (index := kind.decode(files.read(name, 0, size))) is not None:
+            return index
         else:
             replica.add(name, "is not a valid index")
         return kind()

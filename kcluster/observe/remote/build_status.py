@@ -29,17 +29,17 @@ def compose(
     """Build a snapshot from the polled state of a Kafka cluster. `at_ms` is the wall-clock time."""
     statuses = []
     rates: dict[str, dict[int, float]] = {}
-    responding = {id for id, each in state.brokers.items() if each.responds}
-    for each in state.partitions:
-        each.status = each.status or _partition(state, each, at_ms)
-        statuses.append(each.status)
-        if each.records_per_s is not None and each.status.leader in responding:
-            rates.setdefault(each.topic, {})[each.number] = each.records_per_s
+    responding = {id for id, broker in state.brokers.items() if broker.responds}
+    for partition in state.partitions:
+        partition.status = partition.status or _partition(state, partition, at_ms)
+        statuses.append(partition.status)
+        if partition.records_per_s is not None and partition.status.leader in responding:
+            rates.setdefault(partition.topic, {})[partition.number] = partition.records_per_s
     brokers = _brokers(state, statuses)
-    silent = {id: each.silence for id, each in state.brokers.items() if each.silence}
+    silent = {id: broker.silence for id, broker in state.brokers.items() if broker.silence}
     counts = PartitionCounts(
-        sum(each.is_offline for each in statuses),
-        sum(each.is_under_replicated for each in statuses),
+        sum(status.is_offline for status in statuses),
+        sum(status.is_under_replicated for status in statuses),
     )
     of_brokers = [f"broker {b.id} is {b.state}" for b in brokers if b.state != "running"]
     of_brokers += [
@@ -50,7 +50,7 @@ def compose(
         if b.id in silent
     ]
     problems = partition_problems(counts, of_brokers)
-    is_cut_off = all(each.id in silent for each in brokers if each.state == "running")
+    is_cut_off = all(broker.id in silent for broker in brokers if broker.state == "running")
     return ClusterSnapshot(
         SCHEMA,
         name,
@@ -66,7 +66,7 @@ def compose(
         at_ms=at_ms,
         events=dict(state.counts),
         topic_settings={
-            name: each.settings for name, each in state.topics.items() if each.settings
+            name: topic.settings for name, topic in state.topics.items() if topic.settings
         },
         external=ExternalStatus(
             state.every_ms,
@@ -118,23 +118,23 @@ def _replica(state: ClusterState, partition: Partition, id: int) -> ReplicaStatu
 
 
 def _brokers(state: ClusterState, partitions: list[PartitionStatus]) -> list[BrokerStatus]:
-    leads = Counter(each.leader for each in partitions)
+    leads = Counter(partition.leader for partition in partitions)
     replicas: dict[int, list[ReplicaStatus]] = {id: [] for id in state.brokers}
     for partition in partitions:
         for replica in partition.replicas:
             replicas.setdefault(replica.broker, []).append(replica)
     brokers = []
-    for id, each in sorted(state.brokers.items()):
-        sizes = [own.size for own in replicas[id] if own.size is not None]
-        lags = [own.lag for own in replicas[id] if own.lag is not None and own.role != "leader"]
-        status = "running" if each.is_listed else "fenced" if each.is_fenced else "gone"
+    for id, broker in sorted(state.brokers.items()):
+        sizes = [r.size for r in replicas[id] if r.size is not None]
+        lags = [r.lag for r in replicas[id] if r.lag is not None and r.role != "leader"]
+        status = "running" if broker.is_listed else "fenced" if broker.is_fenced else "gone"
         brokers.append(
             BrokerStatus(
-                id, None, status, each.host, each.port, "",
-                is_fenced=None if status == "gone" else each.is_fenced, leads=leads[id],
+                id, None, status, broker.host, broker.port, "",
+                is_fenced=None if status == "gone" else broker.is_fenced, leads=leads[id],
                 replicas=len(replicas[id]), size=sum(sizes) if sizes else None,
-                max_lag=max(lags, default=None), rack=each.rack, disk_used=each.disk_used,
-                disk_free=each.disk_free,
+                max_lag=max(lags, default=None), rack=broker.rack, disk_used=broker.disk_used,
+                disk_free=broker.disk_free,
             )
         )  # fmt: skip
     return brokers

@@ -58,7 +58,7 @@ def sizes(state: ClusterState, channel: Channel) -> Operation[None]:
         if partition.sizes.get(id) != size:
             partition.sizes[id], partition.status = size, None
     # Directories with equal figures are on one file system.
-    disks = {(each.total_bytes, each.usable_bytes) for each in local if each.total_bytes > 0}
+    disks = {(d.total_bytes, d.usable_bytes) for d in local if d.total_bytes > 0}
     if disks:
         broker.disk_free = sum(free for _, free in disks)
         broker.disk_used = sum(total - free for total, free in disks)
@@ -87,9 +87,9 @@ def settings(state: ClusterState, channel: Channel) -> Operation[None]:
             topic.settings_due_ms = state.now_ms + pause_ms
             if result.error_code:
                 continue
-            given = [each for each in result.configs if each.value is not None]
-            topic.settings = {c.name: c.value for c in given if c.config_source == SET_FOR_TOPIC}
-            min_isr = next((c.value for c in given if c.name == MIN_ISR), "")
+            configs = [config for config in result.configs if config.value is not None]
+            topic.settings = {c.name: c.value for c in configs if c.config_source == SET_FOR_TOPIC}
+            min_isr = next((c.value for c in configs if c.name == MIN_ISR), "")
             if min_isr.isdecimal() and int(min_isr) != topic.min_isr:
                 topic.min_isr = int(min_isr)
                 for partition in topic.partitions.values():
@@ -107,7 +107,7 @@ def controller(state: ClusterState, channel: Channel) -> Operation[None]:
     try:
         response = yield from channel.send(quorum.DescribeQuorumRequest(topics=[log]))
         check(response.error_code, OF_CLUSTER)
-        for partition in (each for topic in response.topics for each in topic.partitions):
+        for partition in (entry for topic in response.topics for entry in topic.partitions):
             check(partition.error_code, OF_CLUSTER)
             leader = partition.leader_id
     except Unsupported:
@@ -115,7 +115,7 @@ def controller(state: ClusterState, channel: Channel) -> Operation[None]:
             versions = yield from channel.send(
                 ApiVersionsRequest(client_software_name="kcluster", client_software_version="0")
             )
-            if all(each.api_key != LEADER_AND_ISR for each in versions.api_keys):
+            if all(api.api_key != LEADER_AND_ISR for api in versions.api_keys):
                 raise
         leader = state.forwarder
     finally:
@@ -138,11 +138,11 @@ def eligible_leaders(state: ClusterState, channel: Channel) -> Operation[None]:
     """Request the eligible leader replicas (ELR) of the partitions that may have some. A partition
     has them only while its ISR is below the minimum (KIP-966)."""
     names = {
-        each.topic
-        for each in state.partitions
-        if each.elr
-        or len(each.described.isr_nodes)
-        < min(len(each.described.replica_nodes), state.topics[each.topic].min_isr or 1 << 15)
+        p.topic
+        for p in state.partitions
+        if p.elr
+        or len(p.described.isr_nodes)
+        < min(len(p.described.replica_nodes), state.topics[p.topic].min_isr or 1 << 15)
     }
     topics, cursor = [described.TopicRequest(name=name) for name in sorted(names)], None
     while topics:
@@ -153,4 +153,4 @@ def eligible_leaders(state: ClusterState, channel: Channel) -> Operation[None]:
         if response.next_cursor in (None, cursor):
             return
         cursor = response.next_cursor
-        topics = [each for each in topics if each.name >= cursor.topic_name]
+        topics = [topic for topic in topics if topic.name >= cursor.topic_name]

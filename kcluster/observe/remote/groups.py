@@ -74,22 +74,22 @@ class Groups:
         listed = listings(id, response)
         wanted = self._choose(state, id, listed)
         self._due_ms[id] = state.now_ms + PAUSE_MS_PER_GROUP * len(listed)
-        self._of_other_types[id] = sum(each.type not in KNOWN_TYPES for each in listed)
+        self._of_other_types[id] = sum(listing.type not in KNOWN_TYPES for listing in listed)
         for type in KNOWN_TYPES:
-            if some := {each.group: each for each in wanted if each.type == type}:
+            if some := {listing.group: listing for listing in wanted if listing.type == type}:
                 described = yield from channel.send(
                     describe_request(type, list(some)), 10 * len(some)
                 )
-                for each in described.groups:
-                    if each.group_id in some:
-                        group = as_described(some[each.group_id], each)
+                for entry in described.groups:
+                    if entry.group_id in some:
+                        group = as_described(some[entry.group_id], entry)
                         self._store(
-                            state, id, group.group, each.error_code, group.state, _members(group)
+                            state, id, group.group, entry.error_code, group.state, _members(group)
                         )
         reasons = []
-        if hidden := sum(each.hidden_until_ms > 0 for each in self._groups.values()):
+        if hidden := sum(g.hidden_until_ms > 0 for g in self._groups.values()):
             reasons.append(lacks(f"DESCRIBE on {counted(hidden, 'group')}"))
-        if others := sum(self._of_other_types.get(each, 0) for each in state.brokers):
+        if others := sum(self._of_other_types.get(broker, 0) for broker in state.brokers):
             reasons.append(f"kcluster does not know the type of {counted(others, 'group')}")
         state.unknown.pop("groups", None)
         if reasons:
@@ -101,22 +101,22 @@ class Groups:
         """Store the group list of a broker, and return the groups to describe next."""
         now_ms, wanted = state.now_ms, []
         groups = self._groups = {
-            name: each for name, each in self._groups.items() if now_ms < each.listed_ms + FORGET_MS
+            name: g for name, g in self._groups.items() if now_ms < g.listed_ms + FORGET_MS
         }
-        for each in listed:
-            if each.type not in KNOWN_TYPES:
+        for listing in listed:
+            if listing.type not in KNOWN_TYPES:
                 continue
-            group = groups.setdefault(each.group, _Group([] if id in self._due_ms else None))
+            group = groups.setdefault(listing.group, _Group([] if id in self._due_ms else None))
             group.listed_ms = now_ms
-            if each.state in EMPTY:
-                self._store(state, id, each.group, 0, each.state, [])
+            if listing.state in EMPTY:
+                self._store(state, id, listing.group, 0, listing.state, [])
             elif now_ms >= group.hidden_until_ms:
-                is_same = group.state == each.state or not each.state
-                if group.members is None and each.state in ("", "Stable"):
+                is_same = group.state == listing.state or not listing.state
+                if group.members is None and listing.state in ("", "Stable"):
                     is_same = True  # There is nothing to compare it with.
-                wanted.append((is_same, group.described_ms, each))
+                wanted.append((is_same, group.described_ms, listing))
         wanted.sort(key=lambda item: item[:2])
-        return [each for _, _, each in wanted[:DESCRIBED_MAX]]
+        return [listing for _, _, listing in wanted[:DESCRIBED_MAX]]
 
     def _store(
         self,
@@ -151,35 +151,35 @@ def _members(group: Group) -> list[_Member]:
     # The members of a share group share their partitions, so none moves from one to another.
     return [
         _Member(
-            each.member,
-            f"{each.instance_id or each.client_id or 'a client'}@{each.host}",
-            () if group.type == SHARE else each.partitions,
+            member.member,
+            f"{member.instance_id or member.client_id or 'a client'}@{member.host}",
+            () if group.type == SHARE else member.partitions,
         )
-        for each in group.members
+        for member in group.members
     ]
 
 
 def _changes(old: list[_Member], new: list[_Member], *, is_new: bool) -> list[str]:
     """Describe which members have joined and left, and which partitions have moved."""
-    old_ids, new_ids = {each.id for each in old}, {each.id for each in new}
-    names = {each.id: each.name for each in old + new}
+    old_ids, new_ids = {member.id for member in old}, {member.id for member in new}
+    names = {member.id: member.name for member in old + new}
     counts = Counter(names.values())
     # Members with the same name are told apart by the end of their ids.
     names |= {id: f"{name} (…{id[-4:]})" for id, name in names.items() if counts[name] > 1}
     changes = []
-    if joined := [names[each.id] for each in new if each.id not in old_ids]:
+    if joined := [names[member.id] for member in new if member.id not in old_ids]:
         # A group that is new to this client may come from a broker that it has never reached.
         changes.append(
             f"first seen, with {_abridged(joined)}" if is_new else f"{_abridged(joined)} joined"
         )
-    if left := [names[each.id] for each in old if each.id not in new_ids]:
+    if left := [names[member.id] for member in old if member.id not in new_ids]:
         changes.append(f"{_abridged(left)} left")
-    owners = {key: each.id for each in old for key in each.partitions}
-    for each in new:
-        moved = sorted(key for key in each.partitions if owners.get(key, each.id) != each.id)
+    owners = {key: member.id for member in old for key in member.partitions}
+    for member in new:
+        moved = sorted(key for key in member.partitions if owners.get(key, member.id) != member.id)
         if moved:
             partitions = _abridged(f"{topic}-{number}" for topic, number in moved)
-            changes.append(f"{partitions} moved to {names[each.id]}")
+            changes.append(f"{partitions} moved to {names[member.id]}")
     return changes
 
 

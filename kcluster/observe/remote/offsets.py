@@ -47,9 +47,9 @@ def offsets(state: ClusterState, channel: Channel) -> Operation[None]:
     due = [state.partition(*key) for key in state.visible]
     for turn in sorted(turns):
         due += state.partitions[turn * SLICE : (turn + 1) * SLICE]
-    own = [each for each in dict.fromkeys(due) if each and id in each.described.replica_nodes]
+    hosted = [p for p in dict.fromkeys(due) if p and id in p.described.replica_nodes]
     broker.offsets_round = round
-    replicated = [each for each in own if len(each.described.replica_nodes) > 1]
+    replicated = [p for p in hosted if len(p.described.replica_nodes) > 1]
     if replicated and state.now_ms >= state.followers_due_ms:
         # A service may close the connection at this request. The others are then sent next time.
         if not state.have_followers_responded and broker.has_failed_offsets:
@@ -60,7 +60,7 @@ def offsets(state: ClusterState, channel: Channel) -> Operation[None]:
             request = list_offsets_request(ends, replica_id=ANY_REPLICA)
             _store_ends(state, id, round, (yield from channel.send(request, len(ends))))
     broker.has_failed_offsets = False
-    led = _keys([partition for partition in own if partition.described.leader_id == id])
+    led = _keys([partition for partition in hosted if partition.described.leader_id == id])
     if not led:
         return
 
@@ -98,7 +98,7 @@ def _offsets_in(state: ClusterState, response: Any) -> dict[Partition, int]:
 def _store_ends(state: ClusterState, id: int, round: int, response: Any) -> None:
     ends = _offsets_in(state, response)
     followed = [p for p, _ in state.entries_in(response.topics) if p.described.leader_id != id]
-    if any(each in ends for each in followed):
+    if any(partition in ends for partition in followed):
         state.have_followers_responded, state.followers_due_ms = True, 0
         state.unknown.pop("follower lag", None)
     elif followed and not state.have_followers_responded:
@@ -144,9 +144,11 @@ def transactions(state: ClusterState, channel: Channel) -> Operation[None]:
     """Find the producers whose transactions hold back the last stable offsets of this leader's
     partitions."""
     held = [
-        each
-        for each in state.partitions
-        if each.is_held and each.held_back is None and each.described.leader_id == channel.broker
+        partition
+        for partition in state.partitions
+        if partition.is_held
+        and partition.held_back is None
+        and partition.described.leader_id == channel.broker
     ]
     if not held:
         return
@@ -156,9 +158,12 @@ def transactions(state: ClusterState, channel: Channel) -> Operation[None]:
     codes = set()
     for partition, entry in state.entries_in(response.topics):
         codes.add(entry.error_code)
-        for each in entry.active_producers:
-            if partition.is_held and each.current_txn_start_offset == partition.last_stable_offset:
-                partition.held_back = HeldBack(each.producer_id, None, each.last_timestamp)
+        for active in entry.active_producers:
+            if (
+                partition.is_held
+                and active.current_txn_start_offset == partition.last_stable_offset
+            ):
+                partition.held_back = HeldBack(active.producer_id, None, active.last_timestamp)
                 partition.status = None
                 state.wanted.add("transactional ids")
     if codes & DENIALS:
@@ -169,26 +174,26 @@ def transactional_ids(state: ClusterState, channel: Channel) -> Operation[None]:
     """Request the transactional ids and start times of the transactions that hold back a last
     stable offset, if this broker coordinates them."""
     unnamed = {
-        each.held_back.producer_id
-        for each in state.partitions
-        if each.held_back is not None and each.held_back.transactional_id is None
+        partition.held_back.producer_id
+        for partition in state.partitions
+        if partition.held_back is not None and partition.held_back.transactional_id is None
     }
     if not unnamed:
         return
     listed = yield from channel.send(ListTransactionsRequest(producer_id_filters=sorted(unnamed)))
     check(listed.error_code, "DESCRIBE on transactional ids")
-    ids = [each.transactional_id for each in listed.transaction_states]
+    ids = [entry.transactional_id for entry in listed.transaction_states]
     if not ids:
         return
     described = yield from channel.send(
         DescribeTransactionsRequest(transactional_ids=ids), len(ids)
     )
     named = {
-        each.producer_id: HeldBack(
-            each.producer_id, each.transactional_id, each.transaction_start_time_ms
+        entry.producer_id: HeldBack(
+            entry.producer_id, entry.transactional_id, entry.transaction_start_time_ms
         )
-        for each in described.transaction_states
-        if not each.error_code and each.transaction_start_time_ms > 0
+        for entry in described.transaction_states
+        if not entry.error_code and entry.transaction_start_time_ms > 0
     }
     for partition in state.partitions:
         if partition.held_back is not None and partition.held_back.producer_id in named:

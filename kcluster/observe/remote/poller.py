@@ -170,13 +170,13 @@ class Rounds:
             broker = state.brokers.get(job.broker)
             is_asked = broker and (broker.is_listed if job.part is PRESENCE else broker.responds)
             return job.broker if is_asked else None
-        responding = [id for id, each in state.brokers.items() if each.responds]
+        responding = [id for id, b in state.brokers.items() if b.responds]
         if job.part is REASSIGNMENTS and state.forwarder in responding:
             return state.forwarder  # With ZooKeeper, only the controller responds.
         if responding:
             return responding[job.failures % len(responding)]
         # The advertised addresses may be out of reach, unlike the bootstrap address.
-        is_cut_off = all(each.silence for each in state.brokers.values() if each.is_listed)
+        is_cut_off = all(b.silence for b in state.brokers.values() if b.is_listed)
         return self._informant if is_cut_off and not self._metadata.failures else None
 
     def _connection(self, job: _Job, broker: int) -> int:
@@ -256,8 +256,8 @@ class Rounds:
     def _candidates(self) -> list[int]:
         """The brokers that may be asked for the metadata. Those that respond come first."""
         brokers = self.state.brokers
-        reachable = [id for id, each in brokers.items() if each.is_listed]
-        return sorted(reachable, key=lambda each: not brokers[each].responds) + self._bootstrap
+        reachable = [id for id, broker in brokers.items() if broker.is_listed]
+        return sorted(reachable, key=lambda id: not brokers[id].responds) + self._bootstrap
 
     def _after_metadata(self, error: QueryFailed | None) -> int:
         """Choose the broker for the next poll, and return the pause before it."""
@@ -274,7 +274,7 @@ class Rounds:
         self._doubted_polls += state.is_doubted
         state.is_doubted = False
         if self._doubted_polls >= DOUBTED_POLLS:
-            responding = [id for id, each in state.brokers.items() if each.responds]
+            responding = [id for id, broker in state.brokers.items() if broker.responds]
             later = [id for id in responding if id > self._informant]
             self._informant, self._doubted_polls = [*later, *responding, self._informant][0], 0
         jobs: dict[tuple[str, int | None], _Job] = {(METADATA.name, None): self._metadata}

@@ -127,8 +127,8 @@ class ClusterState:
                     yield partition, entry
 
     def change_all(self) -> None:
-        for each in self.partitions:
-            each.status = None
+        for partition in self.partitions:
+            partition.status = None
 
     def note(
         self,

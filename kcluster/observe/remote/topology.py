@@ -41,7 +41,7 @@ def metadata(state: ClusterState, channel: Channel) -> Operation[None]:
     check(response.error_code, "DESCRIBE")
     if not response.brokers:
         raise QueryFailed("a broker responds, but it lists no brokers")
-    missing = yield from _missing(state, channel, {each.name for each in response.topics})
+    missing = yield from _missing(state, channel, {topic.name for topic in response.topics})
     is_first = state.cluster_id is None
     state.cluster_id, state.forwarder = response.cluster_id or "", response.controller_id
     if state.is_redpanda:
@@ -57,9 +57,9 @@ def metadata(state: ClusterState, channel: Channel) -> Operation[None]:
             del state.topics[name]
     changes = [
         change
-        for each in response.topics
-        if each.name and each.partitions
-        for change in _store_topic(state, each.name, each, is_first=is_first)
+        for topic in response.topics
+        if topic.name and topic.partitions
+        for change in _store_topic(state, topic.name, topic, is_first=is_first)
     ]
     for partition, before in changes[:CHANGES_MAX]:
         _note_changes(state, partition, before)
@@ -73,7 +73,7 @@ def metadata(state: ClusterState, channel: Channel) -> Operation[None]:
         for _, topic in sorted(state.topics.items())
         for _, partition in sorted(topic.partitions.items())
     ]
-    assigned = {id for each in state.partitions for id in each.described.replica_nodes}
+    assigned = {id for p in state.partitions for id in p.described.replica_nodes}
     # A broker that has no replicas and is not registered was removed from the cluster.
     kept = assigned | {id for id, b in state.brokers.items() if b.is_listed or b.is_fenced}
     state.brokers = {id: state.brokers.get(id) or Broker() for id in sorted(kept) if id >= 0}
@@ -85,7 +85,7 @@ def _missing(
     """The known topics that are not `listed` and that other brokers miss, too, with the error code.
     Only a request with names tells a deleted topic from one that the user may not see."""
     missing = dict.fromkeys(sorted(state.topics.keys() - listed), 0)
-    responding = [id for id, each in state.brokers.items() if each.responds] or [channel.broker]
+    responding = [id for id, b in state.brokers.items() if b.responds] or [channel.broker]
     # Brokers take turns, since one may lag behind for long. Of two, one is not the channel's
     # broker, whose id is not known at a bootstrap address.
     turn = state.now_ms // state.every_ms % len(responding)
@@ -101,19 +101,19 @@ def _missing(
 
 
 def _store_brokers(state: ClusterState, response: MetadataResponse, *, is_first: bool) -> None:
-    before = {id for id, each in state.brokers.items() if each.is_listed}
-    listed = {each.node_id: each for each in response.brokers}
+    before = {id for id, broker in state.brokers.items() if broker.is_listed}
+    listed = {entry.node_id: entry for entry in response.brokers}
     for id in sorted(before - listed.keys()):
         gone = state.brokers[id]
         gone.is_listed, gone.responds, gone.silence, gone.heard_ms = False, False, "", None
         text = "left the cluster: it was stopped, fenced or removed"
         state.note("broker", "BrokerFenced", text, broker=id, broker_id=id)
-    for id, each in listed.items():
+    for id, entry in listed.items():
         if id not in before and not is_first:
             text = "is back in the cluster" if id in state.brokers else "joined the cluster"
             state.note("broker", "BrokerUnfenced", text, broker=id, broker_id=id)
         broker = state.brokers.setdefault(id, Broker())
-        broker.host, broker.port, broker.rack = each.host, each.port, each.rack
+        broker.host, broker.port, broker.rack = entry.host, entry.port, entry.rack
         broker.is_listed, broker.is_fenced = True, False
     if before != listed.keys():
         state.wanted |= {"fenced brokers", "controller"}
@@ -146,8 +146,8 @@ def _store_topic(
     total = len(topic.partitions)
     if not any(id) and len(described.partitions) < total:
         topic.partitions = {
-            each.partition_index: topic.partitions[each.partition_index]
-            for each in described.partitions
+            entry.partition_index: topic.partitions[entry.partition_index]
+            for entry in described.partitions
         }
     if total > count and not is_first:
         state.wanted.add("settings")
@@ -234,9 +234,9 @@ def fenced_brokers(state: ClusterState, channel: Channel) -> Operation[None]:
     check(response.error_code, "DESCRIBE on the cluster")
     for broker in state.brokers.values():
         broker.is_fenced = False
-    for each in response.brokers:
-        if each.is_fenced:
-            broker = state.brokers.setdefault(each.broker_id, Broker())
+    for entry in response.brokers:
+        if entry.is_fenced:
+            broker = state.brokers.setdefault(entry.broker_id, Broker())
             if not broker.is_listed:
-                broker.host, broker.port, broker.rack = each.host, each.port, each.rack
+                broker.host, broker.port, broker.rack = entry.host, entry.port, entry.rack
                 broker.is_fenced = True

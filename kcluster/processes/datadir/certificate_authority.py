@@ -79,17 +79,17 @@ def issue_for_brokers(
 def _leads_to(name: str, addresses: Sequence[str]) -> bool:
     """Return whether the host name resolves to one of `addresses`. The lookup runs in a thread,
     because `getaddrinfo` has no timeout."""
-    found: list[str] = []
+    resolved: list[str] = []
 
     def look_up() -> None:
         with contextlib.suppress(OSError, UnicodeError):
-            found.extend(str(each[4][0]) for each in socket.getaddrinfo(name, None))
+            resolved.extend(str(info[4][0]) for info in socket.getaddrinfo(name, None))
 
     if name.isascii():  # certificates have no other names
         thread = threading.Thread(target=look_up, daemon=True)
         thread.start()
         thread.join(LOOKUP_S)
-    return any(address in found for address in addresses)
+    return any(address in resolved for address in addresses)
 
 
 def issue_for_client(directory: Path, user: str, path: Path) -> str:

@@ -117,10 +117,12 @@ def prepare(directory: Path, hosts: Sequence[str], addresses: Sequence[str] = ()
 
     Nothing happens when they have one, or one of the user's own. Raises UsageError when a
     certificate cannot be made."""
-    now = current(directory)
-    if (directory / "broker.pem").exists() and (now is None or now.is_good_for(hosts)):
+    certificate = current(directory)
+    if (directory / "broker.pem").exists() and (
+        certificate is None or certificate.is_good_for(hosts)
+    ):
         return
-    made = subprocess.run(
+    result = subprocess.run(
         interpreter.command(ISSUER, str(directory), " ".join(addresses), *hosts),
         env=interpreter.environment(),
         stdin=subprocess.DEVNULL,
@@ -128,8 +130,8 @@ def prepare(directory: Path, hosts: Sequence[str], addresses: Sequence[str] = ()
         text=True,
         check=False,
     )
-    if made.returncode:
-        reason = (made.stderr.strip() or f"exit code {made.returncode}").splitlines()[-1]
+    if result.returncode:
+        reason = (result.stderr.strip() or f"exit code {result.returncode}").splitlines()[-1]
         raise UsageError(
             "the certificates of the cluster cannot be made", reason, "kcluster doctor"
         )

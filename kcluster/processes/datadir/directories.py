@@ -103,11 +103,11 @@ def check_usable(name: str, directory: Path) -> None:
     ours = {"lock", "logs", "cluster.json.tmp"}
     if "lock" in names:
         ours.add("security")  # without the lock file, somebody else has created it
-    strangers = sorted(names - ours)
-    if strangers:
+    foreign = sorted(names - ours)
+    if foreign:
         raise UsageError(
             f"{directory} is not empty and has no cluster",
-            f"it contains {', '.join(strangers[:3])}",
+            f"it contains {', '.join(foreign[:3])}",
             command(name=name, directory=directory / name),
         )
 
@@ -136,4 +136,4 @@ def free_name(name: str) -> str:
     """An unused name that is similar, such as "dev-2" for "dev"."""
     taken = {other for other, _ in list_recorded()}
     candidates = (f"{name[:60]}-{number}" for number in range(2, COPIES_NAMED))
-    return next((each for each in candidates if each not in taken), "OTHER")
+    return next((option for option in candidates if option not in taken), "OTHER")

@@ -42,7 +42,7 @@ def disk_of(directory: Path) -> Disk:
     try:
         lines = MOUNTS.read_text("utf-8", "surrogateescape").splitlines()
     except OSError:  # not on Linux
-        return Disk(str(next(each for each in (place, *place.parents) if os.path.ismount(each))))
+        return Disk(str(next(path for path in (place, *place.parents) if os.path.ismount(path))))
     mount_point, device = "/", ""
     for line in lines:
         mount, _, file_system = line.partition(" - ")

@@ -126,9 +126,9 @@ class Workdir:
         else:
             check_owner(name, directory, stored)
         begins_anew = is_data_missing(name)
-        made = [place for place in (directory, *directory.parents) if not place.exists()]
+        created = [place for place in (directory, *directory.parents) if not place.exists()]
         self = cls(directory, ClusterFile(name, is_ephemeral=is_ephemeral), _lock(name, directory))
-        self._made = [directory] if is_ephemeral else made
+        self._made = [directory] if is_ephemeral else created
         if begins_anew:
             self.notes.append(f"the data of cluster {name} was deleted, so it begins anew")
         try:

@@ -144,7 +144,9 @@ class BrokerPorts:
         place_others(cluster, ports[0])
         check_distinct(cluster, ports)
         for id, port in zip(ids, ports, strict=True):
-            refused = [own for own in ports_of(cluster, port) if not self._kept_ports.keep(own)]
+            refused = [
+                number for number in ports_of(cluster, port) if not self._kept_ports.keep(number)
+            ]
             if refused:
                 holder = port_holder(refused[0])
                 state = "belongs to another cluster, whose broker does not run now"
@@ -162,8 +164,8 @@ class BrokerPorts:
 
     def _give_up(self, cluster: ClusterFile, ports: Sequence[int]) -> None:
         for port in ports:
-            for own in ports_of(cluster, port):
-                self._kept_ports.give_up(own)
+            for number in ports_of(cluster, port):
+                self._kept_ports.give_up(number)
 
     def _free_block(self, cluster: ClusterFile, count: int, others: set[int]) -> list[int]:
         start = FIRST_PORT
@@ -197,16 +199,20 @@ class BrokerPorts:
         for broker in cluster.brokers:
             taken.update(ports_of(cluster, broker.port))
         for candidate in range(port + 1, 65536):
-            own = ports_of(cluster, candidate)
-            if max(own) < 65536 and taken.isdisjoint(own) and self._keep_all(cluster, [candidate]):
+            ports = ports_of(cluster, candidate)
+            if (
+                max(ports) < 65536
+                and taken.isdisjoint(ports)
+                and self._keep_all(cluster, [candidate])
+            ):
                 return candidate
         raise UsageError(f"no free port above {port}", "", ANY_PORT.text)
 
     def _keep_all(self, cluster: ClusterFile, ports: Sequence[int]) -> bool:
         """Reserve these ports if all are free. Otherwise reserves none and returns False."""
         for port in ports:
-            own = ports_of(cluster, port)
-            if not all(map(self._kept_ports.keep, own)) or broker_port_problem(cluster, port):
+            needed = ports_of(cluster, port)
+            if not all(map(self._kept_ports.keep, needed)) or broker_port_problem(cluster, port):
                 self._give_up(cluster, ports)
                 return False
         return True

@@ -48,7 +48,9 @@ def binds(cluster: ClusterFile, port: int) -> list[Bind]:
 
 def all_hosts(cluster: ClusterFile) -> list[str]:
     """The addresses on which any listener of the brokers listens."""
-    return _expanded([*cluster.hosts, *cluster.bridges, *(each.host for each in cluster.listeners)])
+    return _expanded(
+        [*cluster.hosts, *cluster.bridges, *(other.host for other in cluster.listeners)]
+    )
 
 
 def _binds(hosts: Sequence[str], port: int, advertise: str, port_offset: int) -> list[Bind]:
@@ -117,18 +119,18 @@ def check_distinct(cluster: ClusterFile, ports: Sequence[int]) -> None:
     65535."""
     taken = set(ports)
     for other in cluster.listeners:
-        own = [port + other.port - other.first_port for port in ports]
-        clash = taken.intersection(own)
-        if clash or max(own) > 65535:
+        needed = [port + other.port - other.first_port for port in ports]
+        clash = taken.intersection(needed)
+        if clash or max(needed) > 65535:
             what = (
                 f"port {min(clash)} belongs to another listener" if clash else "ports end at 65535"
             )
             raise InvalidInput(
-                f"{option('listen')} {other.text}: its ports would be {min(own)} to {max(own)}",
+                f"{option('listen')} {other.text}: its ports would be {min(needed)} to {max(needed)}",
                 f"{what}; each broker has a port of its own on each listener",
                 f"kcluster up --listen {_elsewhere(other, ports)}",
             )
-        taken.update(own)
+        taken.update(needed)
 
 
 def _elsewhere(other: OtherListener, ports: Sequence[int]) -> str:
@@ -234,13 +236,13 @@ def notes(cluster: ClusterFile) -> list[str]:
     opened = [host for host in cluster.hosts if not _is_loopback(host)]
     inner = cluster.bridges
     if any(host in WILDCARDS for host in opened):
-        there = [
+        addresses = [
             (bool(BRIDGES.fullmatch(name)), address)
             for name, address in _interfaces()
             if not _is_loopback(address) and (":" not in address or "::" in opened)
         ]
-        inner = [address for is_bridge, address in there if is_bridge]
-        outer = [address for is_bridge, address in there if not is_bridge]
+        inner = [address for is_bridge, address in addresses if is_bridge]
+        outer = [address for is_bridge, address in addresses if not is_bridge]
     else:
         outer = [host for host in opened if host != cluster.local_host]
     # Each container reaches every address of its host, so one is enough for them.
@@ -253,8 +255,8 @@ def notes(cluster: ClusterFile) -> list[str]:
     for other in cluster.listeners:
         if other.advertise:
             distance = (other.advertised_port or other.port) - other.first_port
-            own = _bootstrap(other.advertise, [port + distance for port in ports])
-            lines.append(f"from where {other.advertise} leads to this machine: {own}")
+            servers = _bootstrap(other.advertise, [port + distance for port in ports])
+            lines.append(f"from where {other.advertise} leads to this machine: {servers}")
         if not _is_loopback(other.host):
             opened.append(other.host)
     if opened or cluster.bridges:

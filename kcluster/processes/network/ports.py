@@ -81,13 +81,13 @@ def port_problem(host: str, port: int, *, names_holder: bool = True) -> str | No
     Linux refuses an address when another program listens on the wildcard, and the other way round.
     macOS lets both listen (in_pcbbind in bsd/netinet/in_pcb.c of xnu), and each would get some of
     the connections. So both addresses are tried there."""
-    for each in (host,) if platform.IS_LINUX else (host, _counterpart(host)):
-        error = _bind_error(each, port)
+    for address in (host,) if platform.IS_LINUX else (host, _counterpart(host)):
+        error = _bind_error(address, port)
         if error is None or error.errno in ABSENT:
             continue
         if error.errno == errno.EADDRINUSE:
             return f"is in use{port_holder(port) if names_holder else ''}"
-        return f"cannot be used on {each}: {error.strerror}"
+        return f"cannot be used on {address}: {error.strerror}"
     return None
 
 

@@ -54,7 +54,7 @@ def run(arguments: ServerArguments) -> int:
         supervisor.sendall(b".")
 
     serve(
-        [socket.socket(fileno=each) for each in descriptors],
+        [socket.socket(fileno=fd) for fd in descriptors],
         # As the cluster's owner, over ZeroMQ, to which no authentication, ACL or quota applies.
         lambda: Target(cluster=cluster.name),
         tls=gate.tls if gate is not None else None,

@@ -200,10 +200,10 @@ class ServerRuntime:
         carry_out(self.world, message.faults)
         self.send_to_supervisor(FaultsSet(message.revision))
 
-    def _send_traces(self, wall_ms: int, found: Sequence[Trace]) -> None:
+    def _send_traces(self, wall_ms: int, emitted: Sequence[Trace]) -> None:
         """Send traces to the supervisor, which turns them into events."""
         message = Traced(wall_ms, time.monotonic_ns())
-        self.bus.send([Send(SUPERVISOR, message, [traces.encode(found)])])
+        self.bus.send([Send(SUPERVISOR, message, [traces.encode(emitted)])])
 
     def _request_stop(self) -> None:
         """SIGTERM causes a controlled shutdown, as the message `Stop` of the supervisor does."""

@@ -120,8 +120,12 @@ class Commands:
         supervisor = self._supervisor
         running = [process for process in supervisor.processes.values() if process.has_process]
         return c.Working(
-            [c.Recovery(each.id, *each.recovered) for each in running if each.recovered],
-            {each.id: left_ms for each in running if (left_ms := supervisor.session_left_ms(each))},
+            [c.Recovery(broker.id, *broker.recovered) for broker in running if broker.recovered],
+            {
+                broker.id: left_ms
+                for broker in running
+                if (left_ms := supervisor.session_left_ms(broker))
+            },
         )
 
     def describe(self) -> c.Description:
@@ -184,7 +188,7 @@ class Commands:
             return await self._signal(command)
         # The kernel accepts messages for a paused process. Without the fault, the process would
         # read them when it goes on, until it comes to the message that their sender has died.
-        link = LinkFault(command.ids, [each.id for each in paused], is_one_way=True, drop=True)
+        link = LinkFault(command.ids, [peer.id for peer in paused], is_one_way=True, drop=True)
         fault = supervisor.faults.begin(link, None)
         try:
             await supervisor.faults.confirmed()
@@ -268,7 +272,9 @@ class Commands:
         """Wait for the exits that commands have requested, and return the ids of the processes that
         are late. A process that another command has started again is not waited for."""
         waiting = self._supervisor.waiting
-        return await waiting.wait_for_all(processes, lambda each: not each.is_ending, deadline)
+        return await waiting.wait_for_all(
+            processes, lambda process: not process.is_ending, deadline
+        )
 
     async def _stop(self, command: c.Stop, fields: Fields | None = None) -> c.Done:
         """Stop processes. `fields` are added to the event about each of them."""
@@ -320,12 +326,14 @@ class Commands:
     async def _heal(self, command: c.Heal, how: str = "healed") -> c.Done:
         supervisor = self._supervisor
         faults = supervisor.faults
-        if unknown := [each for each in command.numbers if not 0 < each <= faults.last_number]:
-            active = ", ".join(str(each.number) for each in faults.shown)
+        if unknown := [
+            number for number in command.numbers if not 0 < number <= faults.last_number
+        ]:
+            active = ", ".join(str(fault.number) for fault in faults.shown)
             why = f"active faults: {active}" if active else "no fault is active"
             hint = self._hint("fault ls")
             raise NotFound(f"there is no fault {unknown[0]}", why, hint)
-        numbers = command.numbers or [each.number for each in faults.shown]
+        numbers = command.numbers or [fault.number for fault in faults.shown]
         healed = faults.end(numbers, "FaultHealed", how)
         await faults.confirmed()
         processes = supervisor.processes.values()
@@ -333,7 +341,7 @@ class Commands:
         paused = [process for process in processes if is_all and process.state == "paused"]
         for process in paused:
             supervisor.resume(process)
-        stoppers = [each.fault for each in healed if each.fault.stops_logs]
+        stoppers = [entry.fault for entry in healed if entry.fault.stops_logs]
         hit = [
             process
             for process in processes
@@ -343,7 +351,9 @@ class Commands:
         # Brokers need it for their shutdown, so start it first.
         failed = [process for process in hit if process.state == "failed"]
         await self._launch(failed)
-        stopped = [each.id for each in hit if each.has_stopped_logs and each.state == "running"]
+        stopped = [
+            broker.id for broker in hit if broker.has_stopped_logs and broker.state == "running"
+        ]
         if stopped:
             await self._stop(c.Stop(stopped, command.timeout_ms), {"is_repair": True})
         stopped += [process.id for process in failed]
@@ -354,7 +364,7 @@ class Commands:
             deadline = now_ms() + command.timeout_ms
             await supervisor.ready(registry.process, deadline, command.timeout_ms)
         ids = [process.id for process in paused] + stopped
-        return c.Done(ids, faults=[each.shown for each in healed])
+        return c.Done(ids, faults=[entry.shown for entry in healed])
 
     async def _fault_over(self, number: int) -> None:
         """Heal a fault whose duration has passed. Errors are ignored, because a broker that does

@@ -144,14 +144,14 @@ class Faults(msgspec.Struct, eq=False):
         """Send all processes their faults, if these have changed since the last time."""
         self._revision += 1
         for id, process in self.processes.items():
-            own = {
+            relevant = {
                 number: active.fault
                 for number, active in self._active.items()
                 if active.fault.is_for(id)
             }
             known = process.faults.faults if process.faults is not None else {}
-            if process.endpoint and own != known:
-                process.faults = SetFaults(self._revision, own)
+            if process.endpoint and relevant != known:
+                process.faults = SetFaults(self._revision, relevant)
                 self.send_to([id], process.faults)
 
     async def confirmed(self) -> None:

@@ -124,7 +124,7 @@ class RegistryProcess:
         with contextlib.suppress(OSError):  # the process has ended, which `_run` learns, too
             connection, _ = await self._loop.sock_accept(inbox)
             with connection:
-                socket.send_fds(connection, [b"."], [each.fileno() for each in listeners])
+                socket.send_fds(connection, [b"."], [sock.fileno() for sock in listeners])
                 while await self._loop.sock_recv(connection, 1):
                     self.process.was_ready = True
                     self.process.enter("running", wall_ms())

@@ -253,11 +253,11 @@ def _claim(up: c.Up) -> Workdir:
 def _security(up: c.Up, cluster: ClusterFile) -> Security:
     """Return the requested security settings, with the stored ones as defaults. Raises UsageError
     when clients could bypass authentication."""
-    now = cluster.security
+    stored = cluster.security
     wanted = Security(
-        now.has_tls if up.has_tls is None else up.has_tls,
-        now.mechanisms if up.mechanisms is None else up.mechanisms,
-        now.has_acls if up.has_acls is None else up.has_acls,
+        stored.has_tls if up.has_tls is None else up.has_tls,
+        stored.mechanisms if up.mechanisms is None else up.mechanisms,
+        stored.has_acls if up.has_acls is None else up.has_acls,
     )
     if cluster.transport == "tcp" and (wanted.mechanisms or wanted.has_acls):
         raise InvalidInput(
@@ -372,15 +372,17 @@ async def _supervise(
     stops.read_lines(more)
     try:
         await starting
-        shown = [*notes(cluster), *stored_warnings(cluster.options), *workdir.notes]
+        messages = [*notes(cluster), *stored_warnings(cluster.options), *workdir.notes]
         if cluster.security.text:
-            shown.insert(0, f"security: {cluster.security.text}; for clients: kcluster env --help")
+            messages.insert(
+                0, f"security: {cluster.security.text}; for clients: kcluster env --help"
+            )
         if cluster.like_kafka:
-            shown.insert(0, f"like Kafka {cluster.like_kafka}: see docs/guides/like-kafka.md")
+            messages.insert(0, f"like Kafka {cluster.like_kafka}: see docs/guides/like-kafka.md")
         if cluster.registry_url:
-            shown.insert(0, f"schema registry: {cluster.registry_url}")
+            messages.insert(0, f"schema registry: {cluster.registry_url}")
         directory = str(workdir.directory)
-        starter.write(c.Progress("up", text=directory, bootstrap=cluster.bootstrap, notes=shown))
+        starter.write(c.Progress("up", text=directory, bootstrap=cluster.bootstrap, notes=messages))
     except StartFailed as failed:
         refused = _start_refusal(failed, workdir)
         was_too_slow = failed.process.has_process

@@ -462,8 +462,8 @@ class Supervisor:
                     self.compactors.request(id, incarnation, number)
             case Traced(at_ms, at_ns) if process:
                 with contextlib.suppress(msgspec.DecodeError):
-                    found = traces.decode(event.payload[0])
-                    self.recorder.add_traces(process.id, event.source_epoch, at_ms, at_ns, found)
+                    decoded = traces.decode(event.payload[0])
+                    self.recorder.add_traces(process.id, event.source_epoch, at_ms, at_ns, decoded)
             case Recovering(_, incarnation, done, total) if (
                 process and process.incarnation == incarnation
             ):

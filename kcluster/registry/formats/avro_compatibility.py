@@ -61,9 +61,11 @@ class _Comparison:
 
     def _compare(self, reader: Type, writer: Type, depth: int) -> _Reasons:
         if writer.kind == "union":
-            return [each for branch in writer.inner for each in self.reasons(reader, branch, depth)]
+            return [why for branch in writer.inner for why in self.reasons(reader, branch, depth)]
         if reader.kind == "union":
-            tried = [self.reasons(each, writer, depth) for each in self._fitting(reader, writer)]
+            tried = [
+                self.reasons(branch, writer, depth) for branch in self._fitting(reader, writer)
+            ]
             if not tried:
                 return [
                     ("", f"the reader's union {reader} has no branch for the writer's {writer}")
@@ -76,24 +78,26 @@ class _Comparison:
         if reader.inner:
             inner = self.reasons(reader.inner[0], writer.inner[0], depth)
             return [(f"[]{path}", reason) for path, reason in inner]
-        found = []
+        reasons = []
         if _key(reader) != _key(writer) and writer.name not in reader.aliases:
-            found.append(f"the reader's {reader} has no alias for the writer's name {writer.name}")
+            reasons.append(
+                f"the reader's {reader} has no alias for the writer's name {writer.name}"
+            )
         if reader.size != writer.size:
-            found.append(f"the reader's size is {reader.size}, and the writer's is {writer.size}")
+            reasons.append(f"the reader's size is {reader.size}, and the writer's is {writer.size}")
         missing = set(writer.symbols).difference(reader.symbols)
         if missing and reader.default_symbol is None:
-            found.append(
+            reasons.append(
                 f"the reader's {reader} has no default, and lacks the writer's "
                 f"{listed(sorted(missing))}"
             )
-        return [("", reason) for reason in found] + self._fields(reader, writer, depth)
+        return [("", reason) for reason in reasons] + self._fields(reader, writer, depth)
 
     def _fields(self, reader: Type, writer: Type, depth: int) -> _Reasons:
-        found: _Reasons = []
+        reasons: _Reasons = []
         for name, field in reader.fields.items():
             self._steps += len(field.aliases)
-            names = [each for each in (name, *field.aliases) if each in writer.fields]
+            names = [alias for alias in (name, *field.aliases) if alias in writer.fields]
             if len(set(names)) > 1:
                 inner = [("", f"the reader's field matches several of the writer: {listed(names)}")]
             elif names:
@@ -102,8 +106,10 @@ class _Comparison:
                 continue
             else:
                 inner = [("", "the reader's field has no default, and the writer lacks it")]
-            found += [(f".{name}{path}", why) for path, why in inner if len(found) < REASONS_MAX]
-        return found
+            reasons += [
+                (f".{name}{path}", why) for path, why in inner if len(reasons) < REASONS_MAX
+            ]
+        return reasons
 
     def _fitting(self, union: Type, writer: Type) -> list[Type]:
         """The branches whose kind and name fit. An index keeps large unions quick to compare."""

@@ -107,7 +107,7 @@ class AvroSchema(Schema):
 
     def type_names(self) -> list[str]:
         outermost = self._root.inner if self._root.kind == "union" else [self._root]
-        return [each.name for each in outermost if each.name]
+        return [node.name for node in outermost if node.name]
 
     def cannot_read(self, writer: Schema) -> list[str]:
         assert isinstance(writer, AvroSchema)
@@ -129,11 +129,11 @@ def _fields(node: Type) -> Iterator[SchemaField]:
             yield SchemaField("*", functools.partial(_fields, inner))
         else:
             yield from _fields(inner)
-    for name, each in node.fields.items():
-        branches = each.type.inner if each.type.kind == "union" else [each.type]
+    for name, field in node.fields.items():
+        branches = field.type.inner if field.type.kind == "union" else [field.type]
         kinds = " ".join(sorted({branch.kind for branch in branches} - {"null"}))
-        inside = functools.partial(_fields, each.type)
-        yield SchemaField(name, inside, frozenset({name, *each.aliases}), kinds)
+        inside = functools.partial(_fields, field.type)
+        yield SchemaField(name, inside, frozenset({name, *field.aliases}), kinds)
 
 
 class _Printer:
@@ -147,7 +147,7 @@ class _Printer:
     def _type(self, node: Type, outer_space: str, depth: int) -> object:
         if depth > DEPTH_MAX:
             raise InvalidSchema(f"the schema is nested more than {DEPTH_MAX} levels deep")
-        inner = [self._type(each, outer_space, depth + 1) for each in node.inner]
+        inner = [self._type(child, outer_space, depth + 1) for child in node.inner]
         if node.kind == "union":
             return inner
         tree: dict[str, Any] = {"type": "error" if node.is_error else node.kind}
@@ -165,7 +165,7 @@ class _Printer:
             tree["doc"] = node.doc
         if node.kind == "record":
             tree["fields"] = [
-                self._field(name, each, space, depth + 1) for name, each in node.fields.items()
+                self._field(name, f, space, depth + 1) for name, f in node.fields.items()
             ]
         elif node.kind == "enum":
             tree["symbols"] = node.symbols
@@ -186,7 +186,7 @@ class _Printer:
         if field.has_default:
             tree["default"] = self._sorted(field.default)
             first = field.type.inner[:1] if field.type.kind == "union" else [field.type]
-            is_real = any(each.kind in ("float", "double") for each in first)
+            is_real = any(node.kind in ("float", "double") for node in first)
             if self._is_sorted and is_real and type(field.default) is int:
                 tree["default"] = float(str(field.default))  # a huge number becomes infinite
         if field.order != "ascending":
@@ -210,7 +210,7 @@ class _Printer:
         if self._is_sorted and isinstance(value, dict):
             return {key: self._sorted(value[key]) for key in sorted(value)}
         if self._is_sorted and isinstance(value, list):
-            return [self._sorted(each) for each in value]
+            return [self._sorted(item) for item in value]
         return value
 
 
@@ -223,9 +223,9 @@ def _relative(name: str, space: str) -> str:
 def _json(value: object) -> str:
     """JSON as Jackson writes it: escapes have capital digits, and numbers are as in Java."""
     if isinstance(value, dict):
-        return "{" + ",".join([f"{_json(key)}:{_json(each)}" for key, each in value.items()]) + "}"
+        return "{" + ",".join([f"{_json(key)}:{_json(item)}" for key, item in value.items()]) + "}"
     if isinstance(value, list):
-        return "[" + ",".join([_json(each) for each in value]) + "]"
+        return "[" + ",".join([_json(item) for item in value]) + "]"
     if isinstance(value, float) and not math.isfinite(value):
         return f'"{json.dumps(value)}"'
     if isinstance(value, float) and value and not 1e-3 <= abs(value) < 1e7:

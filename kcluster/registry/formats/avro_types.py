@@ -62,7 +62,7 @@ class Type:
 
     def __str__(self) -> str:
         if self.kind == "union":
-            return f"[{listed([each.label for each in self.inner[:11]])}]"
+            return f"[{listed([branch.label for branch in self.inner[:11]])}]"
         return f"{self.kind} {self.name}".strip()
 
 
@@ -98,10 +98,10 @@ def check_depth(text: str) -> None:
             raise InvalidSchema(f"the schema is nested more than {DEPTH_MAX} levels deep")
 
 
-def _without_comment(found: re.Match[str]) -> str:
+def _without_comment(match: re.Match[str]) -> str:
     """Spaces take the place of a comment, so that errors name the right line and column."""
-    is_closed_comment = found[1] is None and found[2] != ""
-    return re.sub(r"[^\n]", " ", found[0]) if is_closed_comment else found[0]
+    is_closed_comment = match[1] is None and match[2] != ""
+    return re.sub(r"[^\n]", " ", match[0]) if is_closed_comment else match[0]
 
 
 def _refuse_constant(name: str) -> None:
@@ -130,7 +130,7 @@ class Parser:
         self.root = self._type(tree, "", "the schema")
 
     def undefined(self) -> list[str]:
-        return [name for name, each in self.named.items() if not each.kind]
+        return [name for name, node in self.named.items() if not node.kind]
 
     def check_names_and_defaults(self) -> None:
         """Raise InvalidSchema for an invalid name or default. Such mistakes do not keep data from
@@ -141,10 +141,10 @@ class Parser:
                     f"{place}: {shown(name)} is not a valid name; a name has only the letters A to "
                     "Z, digits and underscores, and does not begin with a digit"
                 )
-        for place, each in self._defaults:
-            if not self._fits(each.type, each.default, 0):
+        for place, spec in self._defaults:
+            if not self._fits(spec.type, spec.default, 0):
                 raise InvalidSchema(
-                    f"{place}: the default, {shown(each.default)}, is no value of {each.type}"
+                    f"{place}: the default, {shown(spec.default)}, is no value of {spec.type}"
                 )
 
     def _type(self, tree: object, space: str, place: str) -> Type:
@@ -156,32 +156,32 @@ class Parser:
             raise InvalidSchema(f"{place}: {shown(tree)} is not a type")
         kind = _required(tree, "type", str, place)
         if kind in NAMED:
-            made = self._define(tree, kind, space, place)
+            node = self._define(tree, kind, space, place)
         elif kind in ("array", "map"):
             inner = _required(tree, "items" if kind == "array" else "values", object, place)
-            made = Type(kind, inner=[self._type(inner, space, place)])
+            node = Type(kind, inner=[self._type(inner, space, place)])
         elif kind in PRIMITIVES:
-            made = Type(kind)
+            node = Type(kind)
         else:
             return self._use(kind, space)
-        own = _KEYS | {"default"} if kind == "enum" else _KEYS
-        made.properties = {key: value for key, value in tree.items() if key not in own}
-        first = self._known.get(made.name) or self.named.get(made.name, made)
-        if first is not made and _outline(first) != _outline(made):
-            raise InvalidSchema(f"{place}: the type {made.name} has two different definitions")
+        reserved = _KEYS | {"default"} if kind == "enum" else _KEYS
+        node.properties = {key: value for key, value in tree.items() if key not in reserved}
+        first = self._known.get(node.name) or self.named.get(node.name, node)
+        if first is not node and _outline(first) != _outline(node):
+            raise InvalidSchema(f"{place}: the type {node.name} has two different definitions")
         return first
 
     def _use(self, name: str, space: str) -> Type:
         full = _full_name(name, space)
         for candidate in (full, name):
-            if found := self.named.get(candidate) or self._known.get(candidate):
-                return found
+            if node := self.named.get(candidate) or self._known.get(candidate):
+                return node
         return self.named.setdefault(full, Type("", full))
 
     def _union(self, tree: list[object], space: str, place: str) -> Type:
         branches: dict[tuple[str, str], Type] = {}
-        for each in tree:
-            branch = self._type(each, space, place)
+        for item in tree:
+            branch = self._type(item, space, place)
             key = (branch.name, "" if branch.name else branch.kind)
             if branch.kind == "union":
                 raise InvalidSchema(f"{place}: a union cannot be a branch of a union")
@@ -191,41 +191,43 @@ class Parser:
         return Type("union", inner=list(branches.values()))
 
     def _define(self, tree: dict[str, Any], kind: str, space: str, place: str) -> Type:
-        given = _text(tree, "namespace")
-        name = _full_name(_required(tree, "name", str, place), space if given is None else given)
+        namespace = _text(tree, "namespace")
+        name = _full_name(
+            _required(tree, "name", str, place), space if namespace is None else namespace
+        )
         space = name.rpartition(".")[0]
         if name in PRIMITIVES or not name:
             raise InvalidSchema(f"{place}: {shown(name)} cannot be the name of a type")
-        made = self._known.get(name) or self.named.setdefault(name, Type("", name))
+        node = self._known.get(name) or self.named.setdefault(name, Type("", name))
         if name in self._enclosing:
             raise InvalidSchema(f"{place}: the type {name} is defined again inside itself")
-        if made.kind:
-            made = Type("", name)  # a repeated definition, which is only compared with the first
+        if node.kind:
+            node = Type("", name)  # a repeated definition, which is only compared with the first
         place = f"{kind} {name}"
-        made.kind, made.is_error = ("record", True) if kind == "error" else (kind, False)
-        made.doc = _text(tree, "doc")
-        made.aliases = list(dict.fromkeys(_full_name(a, space) for a in _aliases(tree, place)))
-        self._names += [(part, place) for each in (name, *made.aliases) for part in each.split(".")]
+        node.kind, node.is_error = ("record", True) if kind == "error" else (kind, False)
+        node.doc = _text(tree, "doc")
+        node.aliases = list(dict.fromkeys(_full_name(a, space) for a in _aliases(tree, place)))
+        self._names += [(part, place) for full in (name, *node.aliases) for part in full.split(".")]
         if kind == "enum":
-            made.symbols = _required(tree, "symbols", list, place)
-            if not all(isinstance(symbol, str) for symbol in made.symbols):
+            node.symbols = _required(tree, "symbols", list, place)
+            if not all(isinstance(symbol, str) for symbol in node.symbols):
                 raise InvalidSchema(f'{place}: "symbols" has to be an array of strings')
-            if len(set(made.symbols)) < len(made.symbols):
+            if len(set(node.symbols)) < len(node.symbols):
                 raise InvalidSchema(f"{place}: a symbol is listed twice")
-            self._names += [(symbol, place) for symbol in made.symbols]
-            made.default_symbol = _text(tree, "default")
-            if made.default_symbol not in (None, *made.symbols):
+            self._names += [(symbol, place) for symbol in node.symbols]
+            node.default_symbol = _text(tree, "default")
+            if node.default_symbol not in (None, *node.symbols):
                 raise InvalidSchema(f"{place}: the default {shown(tree['default'])} is no symbol")
         elif kind == "fixed":
-            made.size = _required(tree, "size", object, place)
-            if type(made.size) is not int or not 0 <= made.size < 2**31 - 8:
-                raise InvalidSchema(f"{place}: {shown(made.size)} is not a size in bytes")
+            node.size = _required(tree, "size", object, place)
+            if type(node.size) is not int or not 0 <= node.size < 2**31 - 8:
+                raise InvalidSchema(f"{place}: {shown(node.size)} is not a size in bytes")
         else:
             self._enclosing.add(name)
-            for each in _required(tree, "fields", list, place):
-                self._field(made, each, space)
+            for item in _required(tree, "fields", list, place):
+                self._field(node, item, space)
             self._enclosing.remove(name)
-        return made
+        return node
 
     def _field(self, record: Type, tree: object, space: str) -> None:
         if not isinstance(tree, dict):
@@ -238,7 +240,7 @@ class Parser:
         order = str(tree.get("order", "ascending")).lower()
         if order not in ("ascending", "descending", "ignore"):
             raise InvalidSchema(f'{place}: "order" has to be ascending, descending or ignore')
-        made = record.fields[name] = Field(
+        spec = record.fields[name] = Field(
             self._type(_required(tree, "type", object, place), space, place),
             _text(tree, "doc"),
             "default" in tree,
@@ -247,11 +249,11 @@ class Parser:
             list(dict.fromkeys(_aliases(tree, place))),
             {key: value for key, value in tree.items() if key not in _FIELD_KEYS},
         )
-        is_real = made.type.kind in ("float", "double")
-        if is_real and isinstance(made.default, str) and _REAL.fullmatch(made.default):
-            made.default = float(made.default)
-        if made.has_default:
-            self._defaults.append((place, made))
+        is_real = spec.type.kind in ("float", "double")
+        if is_real and isinstance(spec.default, str) and _REAL.fullmatch(spec.default):
+            spec.default = float(spec.default)
+        if spec.has_default:
+            self._defaults.append((place, spec))
 
     def _fits(self, expected: Type, value: object, depth: int) -> bool:
         """Return whether `value` is a valid default for the type. As in Java, a string is not
@@ -295,8 +297,8 @@ def _outline(node: Type) -> object:
         return inner.name or _outline(inner)
 
     fields = [
-        (name, use(each.type), each.has_default, each.default, each.order, each.properties)
-        for name, each in node.fields.items()
+        (name, use(spec.type), spec.has_default, spec.default, spec.order, spec.properties)
+        for name, spec in node.fields.items()
     ]
     return node.kind, node.properties, node.symbols, node.size, fields, list(map(use, node.inner))
 
@@ -327,6 +329,6 @@ def _required(tree: dict[str, Any], key: str, expected: type, place: str) -> Any
 
 def _aliases(tree: dict[str, Any], place: str) -> list[str]:
     aliases = tree.get("aliases", [])
-    if not isinstance(aliases, list) or not all(isinstance(each, str) for each in aliases):
+    if not isinstance(aliases, list) or not all(isinstance(alias, str) for alias in aliases):
         raise InvalidSchema(f'{place}: "aliases" has to be an array of strings')
     return aliases

@@ -132,7 +132,7 @@ class _Comparison:
             if pair not in self._refuted:
                 # The list also asks about the parts after a refuted one, whose reasons are needed.
                 verdicts = [
-                    len(found) == 2 and self._holds(found) for found in self._compare(*pair)
+                    len(finding) == 2 and self._holds(finding) for finding in self._compare(*pair)
                 ]
                 if not all(verdicts):
                     self._refuted.add(pair)
@@ -412,8 +412,8 @@ def _shape_of(node: Node) -> _Shape:
 
 def _cover(node: Node, what: str) -> Node | None:
     """The schema of the properties or items that are not named, unless it is true or false."""
-    found: Node | None = node.get(f"additional{what}", node.get(f"unevaluated{what}"))
-    return None if found is None or isinstance(found.source, bool) else found
+    schema: Node | None = node.get(f"additional{what}", node.get(f"unevaluated{what}"))
+    return None if schema is None or isinstance(schema.source, bool) else schema
 
 
 def _is_open(node: Node, what: str) -> bool:

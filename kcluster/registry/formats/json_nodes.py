@@ -116,8 +116,8 @@ class Document:
         """The JSON Schema draft: 4, 6, 7, 2019 or 2020. As in Confluent's registry, it is 7 unless
         `$schema` names another."""
         address = self.root.get("$schema") if isinstance(self.root, dict) else None
-        found = _META_SCHEMA.match(address) if isinstance(address, str) else None
-        return int(found[1]) if found else 7
+        match = _META_SCHEMA.match(address) if isinstance(address, str) else None
+        return int(match[1]) if match else 7
 
 
 class Node(dict[str, Any]):
@@ -279,13 +279,13 @@ class Graph:
     def _resolve(self, node: Node, address: str, scope: _Scope) -> Node:
         name = address.partition("#")[0]
         base, _, fragment = _join(scope.base, address).partition("#")
-        found = self._named.get((scope.document, base))
-        if found is None and not name:
-            found = self._roots[scope.document]
-        if found is None:
+        target = self._named.get((scope.document, base))
+        if target is None and not name:
+            target = self._roots[scope.document]
+        if target is None:
             outside = self._references_of(scope.document)
             if entry := outside.get(name) or outside.get(base) or outside.get(_join("", name)):
-                found = self._open(entry[1], entry[0])
+                target = self._open(entry[1], entry[0])
             elif _META_SCHEMA.match(base):
                 return Node(True, None, address)
             elif self._missing is not None:
@@ -296,7 +296,7 @@ class Graph:
                     f"{node.place} refers to {write(name)}, which is not among the references of "
                     "the schema; nothing is fetched from an address"
                 )
-        start, scope = found
+        start, scope = target
         nothing = InvalidSchema(f"the $ref {write(address)} leads to nothing")
         if fragment and not fragment.startswith("/"):
             if anchored := self._named.get((scope.document, f"{scope.base}#{fragment}")):
@@ -317,13 +317,13 @@ class Graph:
     def _references_of(self, document: Document) -> dict[str, tuple[str, Document]]:
         """The direct and then the indirect references, by each address that they have."""
         if document not in self._outside:
-            found = self._outside[document] = {}
+            by_address = self._outside[document] = {}
             documents, seen = [document], {document}
-            for each in documents:
-                for name, other in each.references.items():
-                    for address in (name, _join("", name), _join(_base_of(each), name)):
-                        found.setdefault(address.rstrip("#"), (name, other))
-                    found.setdefault(_base_of(other), (name, other))
+            for current in documents:
+                for name, other in current.references.items():
+                    for address in (name, _join("", name), _join(_base_of(current), name)):
+                        by_address.setdefault(address.rstrip("#"), (name, other))
+                    by_address.setdefault(_base_of(other), (name, other))
                     if other not in seen:
                         seen.add(other)
                         documents.append(other)

@@ -35,7 +35,7 @@ def compiled(pattern: str, memory_bytes: int) -> Any:
     options = re2.Options()
     options.max_mem = memory_bytes
     options.log_errors = False
-    pattern = _ESCAPE.sub(lambda found: rf"\x{{{found[1]}}}" if found[1] else found[0], pattern)
+    pattern = _ESCAPE.sub(lambda m: rf"\x{{{m[1]}}}" if m[1] else m[0], pattern)
     try:
         return re2.compile(pattern.encode(errors="replace"), options)
     except re2.error:

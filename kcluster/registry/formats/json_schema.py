@@ -87,11 +87,11 @@ def _fields(start: Node) -> Iterator[SchemaField]:
         named = dict(node.get("properties", {}))
         if (others := node.get("additionalProperties")) is not None and "not" not in others:
             named["*"] = others
-        for name, each in named.items():
-            given = [one.get("type", []) for one in _alternatives(each)]
-            types = {kind for one in given for kind in ([one] if isinstance(one, str) else one)}
+        for name, child in named.items():
+            declared = [one.get("type", []) for one in _alternatives(child)]
+            types = {kind for one in declared for kind in ([one] if isinstance(one, str) else one)}
             kinds = " ".join(sorted(types - {"null"})) or "any"
-            yield SchemaField(name, functools.partial(_fields, each), type=kinds)
+            yield SchemaField(name, functools.partial(_fields, child), type=kinds)
 
 
 def _alternatives(start: Node) -> list[Node]:
@@ -100,10 +100,10 @@ def _alternatives(start: Node) -> list[Node]:
     for node in nodes:
         lists = (node.get(word, ()) for word in ("allOf", "anyOf", "oneOf", "prefixItems"))
         single = (node.target, *map(node.get, ("items", "then", "else")))
-        for each in (*single, *(one for some in lists for one in some)):
-            if each is not None and id(each) not in known:
-                known.add(id(each))
-                nodes.append(each)
+        for child in (*single, *(one for some in lists for one in some)):
+            if child is not None and id(child) not in known:
+                known.add(id(child))
+                nodes.append(child)
     return nodes
 
 

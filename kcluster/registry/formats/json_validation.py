@@ -63,10 +63,10 @@ def _pattern(validator: Any, pattern: str, value: object, _: object) -> Iterator
     if isinstance(value, str):
         compiled = json_patterns.compiled(pattern, memory_bytes=8 << 20)
         if compiled is None:
-            found = re.search(pattern, value)
+            match = re.search(pattern, value)
         else:
-            found = compiled.search(value.encode(errors="replace"))
-        if not found:
+            match = compiled.search(value.encode(errors="replace"))
+        if not match:
             yield ValidationError(f"{value!r} does not match {pattern!r}")
 
 

@@ -39,9 +39,9 @@ class Types:
     def __init__(self, file: FileDescriptorProto, imported: Iterable[FileDescriptorProto]) -> None:
         self.package = file.package
         self.by_full_name = {
-            name: _Message(name[len(scope_of(each)) + 1 :], message, each)
-            for each in (file, *imported)
-            for name, message in messages_in(each)
+            name: _Message(name[len(scope_of(proto)) + 1 :], message, proto)
+            for proto in (file, *imported)
+            for name, message in messages_in(proto)
         }
         self.own = {
             message.name: name
@@ -112,7 +112,7 @@ def _of_presence(read: _Message, written: _Message) -> Iterator[str]:
     """Yield the incompatible changes of required fields and of oneofs between two versions of a
     message type."""
     ours = {field.number: oneof_of(field, read.definition) for field in read.definition.field}
-    theirs = {each.number: oneof_of(each, written.definition) for each in written.definition.field}
+    theirs = {f.number: oneof_of(f, written.definition) for f in written.definition.field}
     remaining = {*ours.values(), *(oneof for number, oneof in theirs.items() if number in ours)}
     for field in written.definition.field:
         if field.number in ours:

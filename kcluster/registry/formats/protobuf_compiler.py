@@ -126,8 +126,8 @@ class Source:
 def without_custom_options(text: str, files: Container[str]) -> str:
     """The text without its custom options, which have no effect on the encoding, and without the
     imports that are not among `files`."""
-    matches = [each for each in _TOKEN.finditer(text) if each["token"]]
-    tokens = [each[0] for each in matches]
+    matches = [match for match in _TOKEN.finditer(text) if match["token"]]
+    tokens = [match[0] for match in matches]
 
     def next_of(stops: str, index: int) -> int:
         """The index of the next of these tokens outside of brackets, or else of the last token."""
@@ -140,7 +140,7 @@ def without_custom_options(text: str, files: Container[str]) -> str:
     pieces, copied, index = [], 0, 0
     while index < len(tokens) - 1:
         first, word, kept = index, tokens[index], []
-        names = [each for each in tokens[index + 1 : index + 3] if each[0] in "\"'"]
+        names = [t for t in tokens[index + 1 : index + 3] if t[0] in "\"'"]
         if (word, tokens[index + 1]) == ("option", "(") or (
             word == "import" and names and _unquoted(names[0]) not in files
         ):
@@ -260,17 +260,17 @@ def relax(file: FileDescriptorProto, taken: set[str]) -> None:
 
 def _remove_additions(file: FileDescriptorProto) -> None:
     for kind, definitions in ("message", messages_in(file)), ("enum", enums_in(file)):
-        each: Any
-        for _, each in definitions:
-            if kind == "enum" and each.value[0].name.startswith(ADDED):
-                del each.value[:2]
-            for value in each.value if kind == "enum" else ():
+        node: Any
+        for _, node in definitions:
+            if kind == "enum" and node.value[0].name.startswith(ADDED):
+                del node.value[:2]
+            for value in node.value if kind == "enum" else ():
                 value.name = own_name(value.name)
-            if ADDED in each.reserved_name:
-                each.reserved_name.remove(ADDED)
-                each.options.ClearField(_LENIENT_OPTIONS[kind])
-                if not each.options.ByteSize():
-                    each.ClearField("options")
+            if ADDED in node.reserved_name:
+                node.reserved_name.remove(ADDED)
+                node.options.ClearField(_LENIENT_OPTIONS[kind])
+                if not node.options.ByteSize():
+                    node.ClearField("options")
 
 
 def compiled(
@@ -278,20 +278,20 @@ def compiled(
 ) -> FileDescriptorProto:
     """Run protoc on a text or a descriptor, and return the checked descriptor, in which all type
     names are fully qualified. Raises InvalidSchema."""
-    given = FileDescriptorSet(file=imported)
-    for file in given.file:
+    inputs = FileDescriptorSet(file=imported)
+    for file in inputs.file:
         file.name = _PREFIX + file.name
     if not isinstance(source, Source):
-        given.file.append(source)
-        given.file[-1].name = _NAME
+        inputs.file.append(source)
+        inputs.file[-1].name = _NAME
     taken: set[str] = set()
-    for file in given.file:
+    for file in inputs.file:
         relax(file, taken)
         for names in import_lists(file):
             names[:] = [_PREFIX + name for name in names]
     text = source.for_protoc if isinstance(source, Source) else ""
     try:
-        output = _output(given.SerializeToString(), text.encode(errors="replace"))
+        output = _output(inputs.SerializeToString(), text.encode(errors="replace"))
     except Unlinked as error:
         # Only the message of protoc tells which rule the file breaks.
         if (
@@ -300,13 +300,13 @@ def compiled(
         ):
             raise
         text = _relaxed_text(_with_local_enum_values(text))
-        output = _output(given.SerializeToString(), text.encode(errors="replace"))
+        output = _output(inputs.SerializeToString(), text.encode(errors="replace"))
     file = FileDescriptorSet.FromString(output).file[0]
     _remove_additions(file)
     for names in import_lists(file):
         names[:] = [name.removeprefix(_PREFIX) for name in names]
     if isinstance(source, Source) and source.map_entries:
-        entries = [each for _, each in messages_in(file) if _MAP_ENTRY in each.reserved_name]
+        entries = [m for _, m in messages_in(file) if _MAP_ENTRY in m.reserved_name]
         numbers = [[field.number for field in entry.field] for entry in entries]
         if numbers != [[1, 2]] * source.map_entries:
             raise InvalidSchema("only a message with the fields 1 and 2 can be a map_entry")
@@ -381,10 +381,10 @@ def import_lists(file: FileDescriptorProto) -> list[MutableSequence[str]]:
 
 def messages_in(file: FileDescriptorProto) -> Iterator[tuple[str, DescriptorProto]]:
     """All message types, the outer ones first, each with its full name, such as `.shop.Order`."""
-    found = [(f"{scope_of(file)}.{message.name}", message) for message in file.message_type]
-    for name, message in found:
+    messages = [(f"{scope_of(file)}.{message.name}", message) for message in file.message_type]
+    for name, message in messages:
         yield name, message
-        found += [(f"{name}.{nested.name}", nested) for nested in message.nested_type]
+        messages += [(f"{name}.{nested.name}", nested) for nested in message.nested_type]
 
 
 def enums_in(file: FileDescriptorProto) -> Iterator[tuple[str, EnumDescriptorProto]]:

@@ -151,13 +151,13 @@ class ProtobufSchema(Schema):
             if name in _BUILT_IN and (
                 name not in self._references or name.startswith("google/protobuf/")
             ):
-                found = _built_in(name)
+                proto = _built_in(name)
             elif name in self._references:
-                found = self._references[name]
+                proto = self._references[name]
             else:
                 raise Unlinked(f"the import {name[:200]!r} has no reference of that name")
-            files[name] = _named(found, name)
-            imports += _imports(found)
+            files[name] = _named(proto, name)
+            imports += _imports(proto)
         order = graphlib.TopologicalSorter({name: _imports(file) for name, file in files.items()})
         try:
             return [files[name] for name in order.static_order()]
@@ -195,7 +195,7 @@ class ProtobufSchema(Schema):
         return " ".join(sorted(numbered_names(text)))
 
     def type_names(self) -> list[str]:
-        return [f"{scope_of(self._file)}.{each.name}"[1:] for each in self._file.message_type]
+        return [f"{scope_of(self._file)}.{m.name}"[1:] for m in self._file.message_type]
 
     def serialized(self) -> str:
         if not self._is_compiled:
@@ -205,7 +205,7 @@ class ProtobufSchema(Schema):
 
     def cannot_read(self, writer: Schema) -> list[str]:
         assert isinstance(writer, ProtobufSchema)
-        if broken := [each for each in (self, writer) if not each._is_compiled]:
+        if broken := [s for s in (self, writer) if not s._is_compiled]:
             return [f"an invalid schema cannot be compared: {broken[0].flaw}"]
         ours, theirs = Types(self._file, self._imported), Types(writer._file, writer._imported)
         return list(incompatibilities(ours, theirs))
@@ -234,8 +234,8 @@ class ProtobufSchema(Schema):
     def fields(self) -> Iterator[SchemaField]:
         """The fields of the outermost message types, except those that are part of another one."""
         types = list(self._pool.FindFileByName(_OWN_FILE).message_types_by_name.values())
-        parts = {x.message_type for each in types for x in each.fields if x.message_type != each}
-        roots = [each for each in types if each not in parts] or types
+        parts = {x.message_type for m in types for x in m.fields if x.message_type != m}
+        roots = [m for m in types if m not in parts] or types
         for root in roots:
             yield from _fields(root, root.name if len(roots) > 1 else "")
 
@@ -262,7 +262,7 @@ class ProtobufSchema(Schema):
                 choices = choices[path[-1]].nested_type
             else:
                 return path
-        known = ", ".join(each.name for each in self._file.message_type[:20]) or "none"
+        known = ", ".join(m.name for m in self._file.message_type[:20]) or "none"
         raise InvalidValue(f"the schema has no message type {message!r}; it has {known}")
 
 
@@ -275,9 +275,9 @@ def _fields(message: Descriptor | None, owner: str = "") -> Iterator[SchemaField
         values = message.fields_by_name["value"].message_type
         yield SchemaField("*", functools.partial(_fields, values))
         return
-    for each in message.fields:
-        inside = functools.partial(_fields, each.message_type)
-        yield SchemaField(each.name, inside, frozenset({f"{owner} {each.number}"}))
+    for field in message.fields:
+        inside = functools.partial(_fields, field.message_type)
+        yield SchemaField(field.name, inside, frozenset({f"{owner} {field.number}"}))
 
 
 def _read(text: str) -> Source | FileDescriptorProto:
@@ -322,7 +322,7 @@ def _built_in(name: str) -> FileDescriptorProto:
         source = Source((resources.files("grpc_tools") / "_proto" / name).read_text("utf-8"))
     else:
         source = Source(f'syntax = "proto3"; {_CONFLUENT_TEXTS[name]}')
-    return compiled(source, [_built_in(each) for each in source.imports])
+    return compiled(source, [_built_in(path) for path in source.imports])
 
 
 def _read_path(data: bytes) -> tuple[list[int], int]:

@@ -84,7 +84,7 @@ class Printer:
         self._normalize, self._keep_map_entries = normalize, keep_map_entries
         self._types_last = types_last
         self._messages = dict(messages_in(file))
-        self._symbols = {name for each in (file, *imported) for name in _symbols(each)}
+        self._symbols = {name for proto in (file, *imported) for name in _symbols(proto)}
         self._generated: dict[str, Field] = {}
         """The messages that the text has as a map or a group, each with that field."""
         self._find_generated(scope_of(file), file.extension, file.message_type)
@@ -96,7 +96,7 @@ class Printer:
     ) -> None:
         is_entry = [message.options.map_entry for message in nested]
         keeps_entries = self._keep_map_entries and is_entry != sorted(is_entry)
-        entries = {f"{scope}.{each.name}" for each in nested if each.options.map_entry}
+        entries = {f"{scope}.{m.name}" for m in nested if m.options.map_entry}
         for field in fields:
             is_group = field.type == Field.TYPE_GROUP and self._file.syntax != "editions"
             is_map = field.type_name in entries and field.label == Field.LABEL_REPEATED
@@ -144,7 +144,7 @@ class Printer:
                 blocks.append(_block(head, self._body(name)))
             elif (field := self._generated[name]).extendee:
                 blocks.append(self._extend(field.extendee, [field], scope))
-        return blocks + [self._enum(each, scope) for each in enums]
+        return blocks + [self._enum(enum, scope) for enum in enums]
 
     def _body(self, scope: str) -> str:
         message, outer = self._messages[scope], scope.rpartition(".")[0]
@@ -159,12 +159,12 @@ class Printer:
                     break
                 fields += earlier
             (oneofs.setdefault(oneof, []) if oneof else fields).append(self._field(field, scope))
-        options = {each.name: self._statements(each.options, scope) for each in message.oneof_decl}
+        options = {o.name: self._statements(o.options, scope) for o in message.oneof_decl}
         last = _INT32_MAX - 1 if message.options.message_set_wire_format else _FIELD_NUMBER_MAX
         ranges = list(message.extension_range)
         if self._normalize:
-            ranges.sort(key=lambda each: each.start)
-        reserved = [(each.start, each.end - 1) for each in message.reserved_range]
+            ranges.sort(key=lambda r: r.start)
+        reserved = [(r.start, r.end - 1) for r in message.reserved_range]
         return _sections(
             self._reserved(reserved, message.reserved_name, last),
             self._statements(message.options, outer),
@@ -174,9 +174,9 @@ class Printer:
                 for name, members in oneofs.items()
             ],
             [
-                f"extensions {_range(each.start, each.end - 1, last)}"
-                f"{_bracketed(self._options(each.options, outer))};\n"
-                for each in ranges
+                f"extensions {_range(r.start, r.end - 1, last)}"
+                f"{_bracketed(self._options(r.options, outer))};\n"
+                for r in ranges
             ],
             self._extends(message.extension, scope),
             self._types(nested, message.enum_type, scope),
@@ -202,14 +202,14 @@ class Printer:
         generated = self._messages[field.type_name]
         if field.type == Field.TYPE_GROUP:
             return _block(f"{label}group {generated.name} {number}", self._body(field.type_name))
-        key, value = (self._name(type_of(each), scope) for each in generated.field)
+        key, value = (self._name(type_of(f), scope) for f in generated.field)
         return f"map<{key}, {value}> {field.name} {number};\n"
 
     def _enum(self, enum: pb.EnumDescriptorProto, scope: str) -> str:
         values = list(enum.value)
         if self._normalize:  # The first value stays first, because it is the default.
             values.sort(key=lambda v: (v.number != enum.value[0].number, v.number, v.name))
-        reserved = [(each.start, each.end) for each in enum.reserved_range]
+        reserved = [(r.start, r.end) for r in enum.reserved_range]
         lines = self._reserved(reserved, enum.reserved_name, _INT32_MAX)
         lines += self._statements(enum.options, scope)
         lines += [
@@ -249,7 +249,7 @@ class Printer:
             ranges, names = sorted(ranges), sorted(names)
         if self._file.syntax != "editions":
             names = map(_quoted, names)
-        return [f"reserved {each};\n" for each in (*(_range(*r, last) for r in ranges), *names)]
+        return [f"reserved {item};\n" for item in (*(_range(*r, last) for r in ranges), *names)]
 
     def _ordered(self, fields: Iterable[Field]) -> Iterable[Field]:
         if self._types_last:
@@ -291,16 +291,16 @@ class Printer:
             options = GetMessageClass(kind).FromString(data)
         except KeyError:
             pass  # No file imports descriptor.proto, so there are no custom options.
-        found = []
+        pairs = []
         for field, value in options.ListFields():
             name = field.name
             if field.is_extension:
                 name = f"({self._short_name(f'.{field.full_name}', scope)})"
             values = value if field.is_repeated else [value]
-            found += [(name, _literal(field, each)) for each in values]
+            pairs += [(name, _literal(field, item)) for item in values]
         if self._normalize:
-            found.sort(key=lambda option: option[0].lstrip("("))
-        return [f"{name} = {value}" for name, value in found]
+            pairs.sort(key=lambda option: option[0].lstrip("("))
+        return [f"{name} = {value}" for name, value in pairs]
 
 
 def _symbols(file: pb.FileDescriptorProto) -> Iterable[str]:
@@ -320,7 +320,7 @@ def _symbols(file: pb.FileDescriptorProto) -> Iterable[str]:
 def _literal(field: FieldDescriptor, value: Any) -> str:
     """One value of an option, or of a field within an option."""
     if isinstance(value, Message):
-        members = [_member(*each) for each in value.ListFields()]
+        members = [_member(*pair) for pair in value.ListFields()]
         return _listed("{", members, "}")
     if field.enum_type and value in field.enum_type.values_by_number:
         return str(field.enum_type.values_by_number[value].name)
@@ -344,7 +344,7 @@ def _member(field: FieldDescriptor, value: Any) -> str:
         pairs = [[_member(keys, key), _member(values, value[key])] for key in sorted(value)]
         items = [_listed("{", pair, "}") for pair in pairs]
     else:
-        items = [_literal(field, each) for each in value]
+        items = [_literal(field, item) for item in value]
     return f"{name}: {_listed('[', items, ']')}"
 
 

@@ -51,7 +51,7 @@ def pool_of(files: Sequence[FileDescriptorProto]) -> DescriptorPool:
             without_zero |= {name for name, enum in enums_in(file) if enum.value[0].number}
         relax(file, taken)
         for _, message in messages_in(file):
-            names = Counter(name for each in message.field for name in {each.name, each.json_name})
+            names = Counter(name for f in message.field for name in {f.name, f.json_name})
             for field in message.field:
                 if names[field.json_name] > 1:  # The key `floor2` must not mean `floor_2`.
                     field.json_name = field.name
@@ -103,10 +103,10 @@ class _Printer(json_format._Printer):  # type: ignore[name-defined,misc]
 
     def _FieldToJsonObject(self, field: Any, value: Any) -> Any:
         if field.enum_type and field.enum_type.values[0].name.startswith(ADDED):
-            shown = next((each.name for each in _own_values(field) if each.number == value), value)
+            name = next((v.name for v in _own_values(field) if v.number == value), value)
         else:
-            shown = super()._FieldToJsonObject(field, value)
-        return own_name(shown) if field.enum_type and isinstance(shown, str) else shown
+            name = super()._FieldToJsonObject(field, value)
+        return own_name(name) if field.enum_type and isinstance(name, str) else name
 
 
 class _Parser(json_format._Parser):  # type: ignore[name-defined,misc]
@@ -134,12 +134,12 @@ class _Parser(json_format._Parser):  # type: ignore[name-defined,misc]
     def _ConvertMapFieldValue(self, value: Any, message: Any, field: Any, path: str) -> None:
         if isinstance(value, dict):
             keys, values = field.message_type.fields
-            value = {_converted(keys, key): _converted(values, each) for key, each in value.items()}
+            value = {_converted(keys, key): _converted(values, item) for key, item in value.items()}
         super()._ConvertMapFieldValue(value, message, field, path)
 
 
 def _own_values(field: Any) -> list[Any]:
-    return [each for each in field.enum_type.values if not each.name.startswith(ADDED)]
+    return [value for value in field.enum_type.values if not value.name.startswith(ADDED)]
 
 
 def _converted(field: FieldDescriptor, value: object) -> object:

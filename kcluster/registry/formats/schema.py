@@ -145,8 +145,8 @@ def class_of(kind: SchemaType) -> type[Schema]:
     """Return the class for schemas of this format. Raises UsageError when its libraries are not
     installed."""
     module, name = _CLASSES[kind]
-    found: type[Schema] = getattr(imported(kind, module), name)
-    return found
+    cls: type[Schema] = getattr(imported(kind, module), name)
+    return cls
 
 
 def imported(kind: SchemaType, module: str) -> ModuleType:

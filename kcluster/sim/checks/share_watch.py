@@ -135,7 +135,7 @@ class ShareWatch:
         ).state
 
     def states(self) -> list[ShareState]:
-        return [each.state for each in self._partitions.values()]
+        return [deliveries.state for deliveries in self._partitions.values()]
 
     def is_deleted(self, state: ShareState) -> bool:
         """Whether the controller has deleted the topic of a state."""
@@ -167,7 +167,7 @@ class ShareWatch:
                         lock.latest_ms = NEVER
             elif isinstance(event, Received) and isinstance(event.message, bus.ShareResponse):
                 is_cause |= event.message.correlation not in broker.uncaused
-                errors = [each.error for each in decode_results(event.payload[0])]
+                errors = [result.error for result in decode_results(event.payload[0])]
                 self.reached.update(_FENCES[error] for error in errors if error in _FENCES)
                 until_ms = broker.failing_until_ms.pop(event.message.correlation, 0)
                 may_fail |= any(errors) or now_ms + FAILURE_MS >= until_ms
@@ -191,9 +191,9 @@ class ShareWatch:
     def _is_timeout(self, process: Process) -> bool:
         """Whether the waiting time of a fetch at this broker has just ended."""
         return any(
-            0 <= self._cluster.now_ms - each.at_ms - each.request.max_wait_ms <= 1
-            for each in self._sent.values()
-            if each.process is process and isinstance(each.request, ShareFetchRequest)
+            0 <= self._cluster.now_ms - sent.at_ms - sent.request.max_wait_ms <= 1
+            for sent in self._sent.values()
+            if sent.process is process and isinstance(sent.request, ShareFetchRequest)
         )
 
     def _stamp_of(self, process: Process) -> object:
@@ -289,9 +289,9 @@ class ShareWatch:
         elif request.share_session_epoch < 0:
             session.end(next(self.moments), now_ms, is_certain=len(session.connections) == 1)
         responses = {
-            ShareKey(request.group_id or "", topic.topic_id, each.partition_index): each
+            ShareKey(request.group_id or "", topic.topic_id, partition.partition_index): partition
             for topic in response.responses
-            for each in topic.partitions
+            for partition in topic.partitions
         }
         lock_ms = self._terms[request.group_id or ""].lock_ms
         for key, offsets, kind in _acknowledgements(request):
@@ -320,9 +320,9 @@ class ShareWatch:
         log = deliveries.state.log
         epoch = process.replica(log.tp).leader_epoch
         counts = {
-            offset: each.delivery_count
-            for each in response.acquired_records
-            for offset in range(each.first_offset, each.last_offset + 1)
+            offset: acquired.delivery_count
+            for acquired in response.acquired_records
+            for offset in range(acquired.first_offset, acquired.last_offset + 1)
         }
         self._cluster.note(f"{sent.session.member} from {process.id}: {log.tp} {counts}")
         for batch in batches_seen(memoryview(bytes(response.records)), log.compacted is not None):

@@ -79,7 +79,9 @@ class Verdict:
     def _damaged(self) -> dict[int, Any]:
         """The running brokers whose files were damaged, by id."""
         processes = self.cluster.processes.values()
-        return {each.id: each.core for each in processes if each.was_damaged and each.core}
+        return {
+            broker.id: broker.core for broker in processes if broker.was_damaged and broker.core
+        }
 
     def read_damaged(self) -> bool:
         """Read all records of brokers with damaged files, as clients might do. Returns whether a
@@ -136,8 +138,8 @@ class Verdict:
         if truth.compacted is not None:
             records = truth.compacted.records
             self.history.compacted[label] = {
-                at: each.key or b""
-                for at, each in records.items()
+                at: record.key or b""
+                for at, record in records.items()
                 if at not in truth.transactions.hidden
             }
         start = self.watch.deletions.start(topic_id, label.partition)

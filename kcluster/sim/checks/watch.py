@@ -185,7 +185,7 @@ class Watch:
     def _forget_gone(self, id: int, core: Any, stamps: dict[Any, object]) -> None:
         """Forget replicas that were deleted, so that new ones of the same name are not compared
         with them."""
-        for replica in [each for each in stamps if core.replicas.get(each.tp) is not each]:
+        for replica in [known for known in stamps if core.replicas.get(known.tp) is not known]:
             del stamps[replica]
             self._replicas.pop((id, replica.tp), None)
             self.ledger.partition(bytes(replica.topic_id), replica.tp).replicas.pop(id, None)
@@ -193,7 +193,7 @@ class Watch:
     def _newest_clock(self) -> ClusterClock:
         """The cluster's clock as the process knows it that has applied most of its jumps. A leader
         may know a jump before its followers, which delete what it has deleted."""
-        images = (each.see("image") for each in self.cluster.processes.values())
+        images = (process.see("image") for process in self.cluster.processes.values())
         clocks: Iterator[ClusterClock] = (image.clock for image in images if image is not None)
         return max(clocks, key=lambda clock: clock.ahead_ms)
 

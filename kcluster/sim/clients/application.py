@@ -91,8 +91,8 @@ class Application(Generic[C]):
         self.client.cluster.note(f"{self.client.name} goes on")
         missed, self._missed = self._missed or [], None
         self._tick()
-        for each in missed:
-            each()
+        for deliver in missed:
+            deliver()
 
     # --- the state machine ------------------------------------------------------------------
 
@@ -104,8 +104,8 @@ class Application(Generic[C]):
         self._work(core)
         while core.exchange.outgoing:
             outgoing, core.exchange.outgoing = core.exchange.outgoing, []
-            for each in outgoing:
-                self._send(core, each)
+            for request in outgoing:
+                self._send(core, request)
         deadline = core.next_deadline()
         if deadline is not None:
             self._tick_by(max(deadline, self._now_ms + 1))

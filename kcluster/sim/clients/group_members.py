@@ -417,7 +417,7 @@ class GroupLoad:
     def have_begun(self) -> bool:
         """Whether every group has had a generation."""
         history = [member.client.history.groups for member in self.members[:1]]
-        begun = {group for each in history for group, _, _ in each.owners}
+        begun = {group for groups in history for group, _, _ in groups.owners}
         return all(group in begun for group in self.groups)
 
     def settle(self) -> None:
@@ -453,13 +453,13 @@ class GroupLoad:
         history = client.history.groups
         old = []
         for place, commits in sorted(history.commits.items()):
-            acknowledged = [each for each in commits if each.acknowledged is not None]
+            acknowledged = [known for known in commits if known.acknowledged is not None]
             if place[0] == group and acknowledged:
-                newest = max(acknowledged, key=lambda each: each.generation)
+                newest = max(acknowledged, key=lambda known: known.generation)
                 old += [
-                    (place[1], each)
-                    for each in commits
-                    if each.generation < newest.generation and each.member != newest.member
+                    (place[1], known)
+                    for known in commits
+                    if known.generation < newest.generation and known.member != newest.member
                 ]
         coordinator = yield from find_coordinator(client, group)
         if not old or coordinator is None:

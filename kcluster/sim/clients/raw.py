@@ -316,9 +316,9 @@ class Producer:
     sent: int = 0
 
     def task(self) -> Task:
-        given = bool(self.values)
+        has_values = bool(self.values)
         while not self.client.is_stopped and self.sent < self.limit:
-            if given and not self.values:
+            if has_values and not self.values:
                 return
             if self.is_idempotent and self.producer_id < 0:
                 yield from self._init()

@@ -32,7 +32,7 @@ class Session:
         request.session_id, request.session_epoch = self.id, self.epoch
         request.topics = [topic for topic in self.topics if topic not in known]
         kept = [_named(topic) for topic in self.topics]
-        request.forgotten_topics_data = [each for each in map(_named, known) if each not in kept]
+        request.forgotten_topics_data = [entry for entry in map(_named, known) if entry not in kept]
         return request
 
     def responded(self, response: Any) -> None:
@@ -59,11 +59,14 @@ def read_in_sessions(client: SimClient, parts: list[Consumer], version: int) -> 
             if part.tp in leaders and client.random.random() >= PAUSED:
                 source = leaders[part.tp] if part.reads_from < 0 else part.reads_from
                 sources.setdefault(source, []).append(part)
-        calls = [Call(id, sessions[id].request(own), version, 1000) for id, own in sources.items()]
+        calls = [
+            Call(id, sessions[id].request(members), version, 1000)
+            for id, members in sources.items()
+        ]
         responses = yield calls or Sleep(RETRY_BACKOFF_MS)
-        for (id, own), response in zip(sources.items(), responses or (), strict=True):
+        for (id, assigned), response in zip(sources.items(), responses or (), strict=True):
             sessions[id].responded(response)
-            for part in own:
+            for part in assigned:
                 for result in [None] if response is None else _results(part, response):
                     yield from part.take(result, leaders[part.tp])
 
@@ -71,8 +74,12 @@ def read_in_sessions(client: SimClient, parts: list[Consumer], version: int) -> 
 def _results(part: Consumer, response: f.FetchResponse) -> list[f.PartitionData]:
     """The partition's part of a response, if that has one."""
     id = part.client.topic_ids[part.tp.topic]
-    own = [
-        each for each in response.responses if each.topic == part.tp.topic or each.topic_id == id
+    topics = [
+        topic
+        for topic in response.responses
+        if topic.topic == part.tp.topic or topic.topic_id == id
     ]
     index = part.tp.partition
-    return [result for each in own for result in each.partitions if result.partition_index == index]
+    return [
+        result for topic in topics for result in topic.partitions if result.partition_index == index
+    ]

@@ -49,7 +49,7 @@ class ShareLoad:
 
     def __init__(self, count: int, choice: Random) -> None:
         lock_ms, deliveries, locks = self._limits = [
-            choice.choice(each) for each in LIMITS.values()
+            choice.choice(values) for values in LIMITS.values()
         ]
         self.plans = [
             SharePlan.draw(
@@ -171,7 +171,7 @@ class ShareLoad:
             topic = alter.AlterShareGroupOffsetsRequestTopic(tp.topic, [part])
             call = Call(coordinator, alter.AlterShareGroupOffsetsRequest(group, [topic]), 0)
         else:
-            states = [watch.state(group, each) for each in partitions if each.topic == tp.topic]
+            states = [watch.state(group, other) for other in partitions if other.topic == tp.topic]
             named = delete.DeleteShareGroupOffsetsRequestTopic(tp.topic)
             call = Call(coordinator, delete.DeleteShareGroupOffsetsRequest(group, [named]), 0)
             if way == "group":

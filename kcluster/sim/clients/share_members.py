@@ -138,7 +138,7 @@ class ShareMember(Application[ShareConsumerCore]):
     def _work(self, core: ShareConsumerCore) -> None:
         chance, now_ms = self._random, self._now_ms
         problems = [*core.problems, *filter(None, [core.problem])]
-        self.client.unexpected_errors += [f"{self.client.name}: {each}" for each in problems]
+        self.client.unexpected_errors += [f"{self.client.name}: {problem}" for problem in problems]
         core.problems.clear()
         core.results.clear()
         if core.is_closing:

@@ -114,7 +114,7 @@ class StreamsLoad(GroupLoad):
             process = f"{group}/{number}"
             threads = range(self._choice.choice([1, 1, 2]))
             clients = [make_client(f"{process}/{thread}") for thread in threads]
-            self._processes.append([StreamsMember(each, process, *terms) for each in clients])
+            self._processes.append([StreamsMember(client, process, *terms) for client in clients])
         members = [member for threads in self._processes for member in threads]
         for member in members:
             member.restless = self._restless / 10
@@ -124,8 +124,8 @@ class StreamsLoad(GroupLoad):
     def unassigned(self) -> str:
         """Why the members do not have exactly the tasks of the topology; empty when they do."""
         owned = [member.owned for threads in self._processes for member in threads]
-        active = Counter(task for each in owned for task in each.active)
-        standby = Counter(task for each in owned for task in each.standby)
+        active = Counter(task for roles in owned for task in roles.active)
+        standby = Counter(task for roles in owned for task in roles.standby)
         every = [(id, index) for id in self._inputs for index in range(self._partitions)]
         copies = min(self._standbys, len(self._processes) - 1)
         if active == Counter(every) and standby == Counter(every[self._partitions :] * copies):

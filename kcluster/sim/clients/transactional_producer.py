@@ -302,11 +302,11 @@ def codes_of(response: Any) -> set[ErrorCode]:
         case ProduceResponse():
             return errors_of(response)
         case AddPartitionsToTxnResponse():
-            codes = {each.partition_error_code
+            codes = {result.partition_error_code
                      for topic in response.results_by_topic_v3_and_below
-                     for each in topic.results_by_partition}  # fmt: skip
+                     for result in topic.results_by_partition}  # fmt: skip
         case TxnOffsetCommitResponse():
-            codes = {each.error_code for topic in response.topics for each in topic.partitions}
+            codes = {part.error_code for topic in response.topics for part in topic.partitions}
         case InitProducerIdResponse() | AddOffsetsToTxnResponse() | EndTxnResponse():
             codes = {response.error_code}
         case _:

@@ -189,9 +189,9 @@ class Hunt:
 def hunt(name: str, start: int, seeds_max: int) -> Hunt:
     for seed in range(start, start + seeds_max):
         mutant = ALL_MUTANTS[name]
-        found = catch(mutant, seed)
-        if found is not None and is_quiet(seed, mutant.load):
-            return Hunt(name, seed - start + 1, seed, found)
+        detection = catch(mutant, seed)
+        if detection is not None and is_quiet(seed, mutant.load):
+            return Hunt(name, seed - start + 1, seed, detection)
     return Hunt(name, seeds_max, start + seeds_max - 1, None)
 
 
@@ -211,15 +211,17 @@ def hunts(
             yield ALL_MUTANTS[name], [future.result() for future in futures]
 
 
-def _seeds(found: Sequence[Hunt]) -> str:
+def _seeds(searches: Sequence[Hunt]) -> str:
     """The median number of seeds, or how many searches never caught the mutant."""
-    if missed := sum(each.catch is None for each in found):
-        return f"{missed} of {len(found)} never"
-    return f"{median(each.seeds for each in found):g}"
+    if missed := sum(search.catch is None for search in searches):
+        return f"{missed} of {len(searches)} never"
+    return f"{median(search.seeds for search in searches):g}"
 
 
-def _by(found: Sequence[Hunt]) -> str:
-    return "; ".join(dict.fromkeys(each.catch.by for each in found if each.catch is not None))
+def _by(searches: Sequence[Hunt]) -> str:
+    return "; ".join(
+        dict.fromkeys(search.catch.by for search in searches if search.catch is not None)
+    )
 
 
 def row(mutant: Mutant) -> str:
@@ -248,10 +250,10 @@ HEADING = (
 def pins(found: Iterable[Hunt]) -> dict[str, dict[str, int]]:
     """For each mutant, the seed that catches it in the fewest steps."""
     cheapest: dict[str, dict[str, int]] = {}
-    for each in found:
-        best = cheapest.get(each.name)
-        if each.catch is not None and (best is None or each.catch.steps < best["steps"]):
-            cheapest[each.name] = {"seed": each.seed, "steps": each.catch.steps}
+    for search in found:
+        best = cheapest.get(search.name)
+        if search.catch is not None and (best is None or search.catch.steps < best["steps"]):
+            cheapest[search.name] = {"seed": search.seed, "steps": search.catch.steps}
     return cheapest
 
 
@@ -271,10 +273,10 @@ def is_caught(name: str, seed: int) -> bool:
     return catch(ALL_MUTANTS[name], seed) is not None
 
 
-def _pin(path: Path, found: Iterable[Hunt]) -> None:
+def _pin(path: Path, searches: Iterable[Hunt]) -> None:
     known = json.loads(path.read_text()) if path.exists() else {}
     known = {name: pin for name, pin in known.items() if name in ALL_MUTANTS}
-    path.write_text(json.dumps(dict(sorted((known | pins(found)).items())), indent=2) + "\n")
+    path.write_text(json.dumps(dict(sorted((known | pins(searches)).items())), indent=2) + "\n")
 
 
 def _print(line: str) -> None:
@@ -317,16 +319,18 @@ def main() -> int:
     if options.markdown:
         _print(HEADING)
     everything: list[Hunt] = []
-    for mutant, found in hunts(names, starts, options.seeds, options.processes):
-        _print(lines(mutant, found, is_markdown=options.markdown))
+    for mutant, searches in hunts(names, starts, options.seeds, options.processes):
+        _print(lines(mutant, searches, is_markdown=options.markdown))
         if options.details:
-            for each in found:
-                _print(f"    seed {each.seed}: {each.catch.detail if each.catch else 'nothing'}")
-        everything += found
+            for search in searches:
+                _print(
+                    f"    seed {search.seed}: {search.catch.detail if search.catch else 'nothing'}"
+                )
+        everything += searches
         if options.pin is not None:
             _pin(options.pin, everything)
     if options.markdown and not options.names:
         _print("\nThese bugs cannot occur in the design of kcluster:\n")
         for bug in INEXPRESSIBLE:
             _print(reason(bug))
-    return 0 if all(each.catch is not None for each in everything) else 1
+    return 0 if all(search.catch is not None for search in everything) else 1

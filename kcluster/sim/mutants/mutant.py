@@ -86,6 +86,6 @@ def always_property(value: Any) -> Callable[[Any], Any]:
 
 
 def by_name(*mutants: Mutant) -> dict[str, Mutant]:
-    found = {mutant.name: mutant for mutant in mutants}
-    assert len(found) == len(mutants), "two mutants have the same name"
-    return found
+    named = {mutant.name: mutant for mutant in mutants}
+    assert len(named) == len(mutants), "two mutants have the same name"
+    return named

@@ -35,8 +35,8 @@ def _set_accepted(self: Any, runs: Any, before: Any, after: Any) -> None:
     """Change the state of the accepted records among `runs`."""
     for first, end, kind in runs:
         if kind == AcknowledgeType.ACCEPT and self.flight is not None:
-            for each in self.flight.within(first, end):
-                each.state = after if each.state is before else each.state
+            for entry in self.flight.within(first, end):
+                entry.state = after if entry.state is before else entry.state
             self._change()
 
 
@@ -82,8 +82,8 @@ def _confirms_at_once(was: Any) -> Any:
 def _archives_gaps(was: Any) -> Any:
     def init(self: Any, *arguments: Any) -> None:
         was(self, *arguments)
-        for each in self.ranges:
-            each.state = each.state if each.count else ARCHIVED
+        for entry in self.ranges:
+            entry.state = entry.state if entry.count else ARCHIVED
 
     return init
 
@@ -102,7 +102,7 @@ def _takes_any_order(was: Any) -> Any:
 
 
 def _stores_no_archived(was: Any) -> Any:
-    return lambda self: [each for each in was(self) if each.delivery_state != ARCHIVED]
+    return lambda self: [batch for batch in was(self) if batch.delivery_state != ARCHIVED]
 
 
 def _archives_what_it_reads(was: Any) -> Any:

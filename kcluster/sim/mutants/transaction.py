@@ -152,15 +152,16 @@ def _takes_errors_for_markers(was: Any) -> Any:
 
 def _knows_the_aborts_of_one_segment(was: Any) -> Any:
     def job(self: Any, *rest: Any) -> Any:
-        made = was(self, *rest)
+        planned = was(self, *rest)
         inside = [
             (id, first, last)
-            for id, first, last in made.aborted
+            for id, first, last in planned.aborted
             if any(
-                source.base_offset <= first <= last < source.end_offset for source in made.sources
+                source.base_offset <= first <= last < source.end_offset
+                for source in planned.sources
             )
         ]
-        return msgspec.structs.replace(made, aborted=inside)
+        return msgspec.structs.replace(planned, aborted=inside)
 
     return job
 

@@ -70,7 +70,7 @@ class Outcome:
         return statistics.median(map(figure, self.rounds))
 
     def spread(self, figure: Callable[[Round], float]) -> float:
-        return spread([figure(each) for each in self.rounds])
+        return spread([figure(result) for result in self.rounds])
 
 
 def spread(values: list[float]) -> float:
@@ -147,12 +147,12 @@ def as_json(plan: Plan, outcomes: list[Outcome]) -> dict[str, Any]:
                 "records_in_batch": outcome.records_in_batch,
                 "mb_per_s": round(outcome.median(mb_per_s), 2),
                 "spread": round(outcome.spread(mb_per_s), 3),
-                "records_per_s": round(outcome.median(lambda each: each.records_per_s)),
-                "latency_p50_us": round(outcome.median(lambda each: each.latency_p50_us), 1),
-                "latency_p99_us": round(outcome.median(lambda each: each.latency_p99_us), 1),
+                "records_per_s": round(outcome.median(lambda result: result.records_per_s)),
+                "latency_p50_us": round(outcome.median(lambda result: result.latency_p50_us), 1),
+                "latency_p99_us": round(outcome.median(lambda result: result.latency_p99_us), 1),
                 "rounds": [
-                    {"mb_per_s": round(each.mb_per_s, 2), **_rounded(asdict(each))}
-                    for each in outcome.rounds
+                    {"mb_per_s": round(result.mb_per_s, 2), **_rounded(asdict(result))}
+                    for result in outcome.rounds
                 ],
             }
             for outcome in outcomes

@@ -63,13 +63,13 @@ class Rounds:
 
 
 THROUGHPUT: Final[Figure] = (
-    "throughput", "MB/s", lambda done: [each.mb_per_s for each in done.rounds]
+    "throughput", "MB/s", lambda done: [result.mb_per_s for result in done.rounds]
 )  # fmt: skip
 LATENCY: Final[Figure] = (
-    "latency, p50", "us", lambda done: [each.latency_p50_us for each in done.rounds]
+    "latency, p50", "us", lambda done: [result.latency_p50_us for result in done.rounds]
 )  # fmt: skip
 LATENCY_P99: Final[Figure] = (
-    "latency, p99", "us", lambda done: [each.latency_p99_us for each in done.rounds]
+    "latency, p99", "us", lambda done: [result.latency_p99_us for result in done.rounds]
 )  # fmt: skip
 LEADER_CPU: Final[Figure] = "CPU of the leader", "us/request", lambda done: done.leader_us
 BROKERS_CPU: Final[Figure] = "CPU of all brokers", "us/request", lambda done: done.broker_us
@@ -195,8 +195,8 @@ def _warm_up(
     with ExitStack() as stack:
         runs = [stack.enter_context(cluster.ready(workload)) for cluster in clusters]
         while time.monotonic() < deadline:
-            for run, each in zip(runs, done, strict=True):
-                run(each)
+            for run, measured in zip(runs, done, strict=True):
+                run(measured)
             if all(map(_is_steady, done)):
                 return
     note("the throughput still changes from round to round; the figures may be too low")
@@ -214,18 +214,18 @@ def _run(workload: Workload, clusters: list[MeasuredCluster], rounds: int) -> li
         for run in runs:
             run(Rounds())  # The first round of a new topic is not counted.
         for _ in range(rounds):
-            for run, each in zip(runs, done, strict=True):
-                run(each)
+            for run, measured in zip(runs, done, strict=True):
+                run(measured)
     return done
 
 
 def _results(workload: Workload, done: list[Rounds]) -> Iterator[Result]:
     for name, unit, read in workload.figures:
-        values = [read(each) for each in done]
+        values = [read(measured) for measured in done]
         yield Result(
             workload.name,
             name,
             unit,
-            tuple(statistics.median(each) if each else None for each in values),
-            tuple(spread(each) if each else 0.0 for each in values),
+            tuple(statistics.median(series) if series else None for series in values),
+            tuple(spread(series) if series else 0.0 for series in values),
         )

@@ -24,24 +24,24 @@ def begin(new: list[PartitionCopy], first: PartitionCopy) -> Operation[None]:
     Its checkpoint is saved last. So if it has one, the choice is complete, and partitions without
     one were added to the topic later.
     """
-    yield from together([each.guarded(each.open()) for each in new])
-    usable = [each for each in new if each.stopped is None]
+    yield from together([copy.guarded(copy.open()) for copy in new])
+    usable = [copy for copy in new if copy.stopped is None]
     selection = first.task.selection
     since_ms = selection.since_ms if first.pairs is None else first.pairs.since_ms
     is_chosen = first.pairs is not None or any(
-        each.pairs is not None and each.pairs.target > each.pairs.targets[0] for each in usable
+        copy.pairs is not None and copy.pairs.target > copy.pairs.targets[0] for copy in usable
     )
-    fresh = [each for each in usable if each.pairs is None or not is_chosen]
-    starts = yield from together([_first_since(each, since_ms) for each in fresh])
+    fresh = [copy for copy in usable if copy.pairs is None or not is_chosen]
+    starts = yield from together([_first_since(copy, since_ms) for copy in fresh])
     if selection.last is not None and not is_chosen:
-        for each in new:
-            if each.stopped is not None:
-                text = f"the last records cannot be chosen without {each.tp}: {each.stopped.text}"
-                raise Stopped(text, each.stopped.hint)
+        for copy in new:
+            if copy.stopped is not None:
+                text = f"the last records cannot be chosen without {copy.tp}: {copy.stopped.text}"
+                raise Stopped(text, copy.stopped.hint)
         rule = replace(Rule.of(first.task, since_ms), change=None)
         starts = yield from _last(fresh, starts, rule, selection.last)
     saves = [
-        each.guarded(each.begin(start, since_ms)) for each, start in zip(fresh, starts, strict=True)
+        copy.guarded(copy.begin(start, since_ms)) for copy, start in zip(fresh, starts, strict=True)
     ]
     yield from together(saves[1:])
     yield from together(saves[:1])
@@ -69,7 +69,7 @@ class _Backwards:
             begin = max(self._end - self._span, self._start)
             reader = Reader(self._copy.source, self._copy.tp, begin, self._end, self._rule)
             while part := (yield from reader.records()):
-                self.found.extend((each.timestamp, each.offset) for each in part)
+                self.found.extend((record.timestamp, record.offset) for record in part)
             if len(self.found) == self._size:
                 self._end, self._span = self.found[0][1], max(self._span // 2, self._size)
             else:
@@ -81,13 +81,13 @@ def _last(
 ) -> Operation[list[int]]:
     """Return the offsets from which the partitions together have `count` wanted records. It goes
     back from their ends, each time in the partition whose record is the newest."""
-    if count >= sum(each.end - start for each, start in zip(copies, starts, strict=True)):
+    if count >= sum(copy.end - start for copy, start in zip(copies, starts, strict=True)):
         return starts
     size = max(min(2 * count, CANDIDATES_MAX) // len(copies), 16)
-    logs = [_Backwards(each, start, rule, size) for each, start in zip(copies, starts, strict=True)]
+    logs = [_Backwards(copy, start, rule, size) for copy, start in zip(copies, starts, strict=True)]
     turns = copies[0].turns
     yield from together([turns.run(log.fill()) for log in logs])
-    chosen = [each.end for each in copies]
+    chosen = [copy.end for copy in copies]
     newest = [(-log.found[-1][0], index) for index, log in enumerate(logs) if log.found]
     heapq.heapify(newest)
     while newest and count:

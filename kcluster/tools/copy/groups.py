@@ -49,23 +49,25 @@ def read(source: Admin, topics: Container[str]) -> dict[str, Offsets]:
     has a note.
 
     Raises ApiError when this user may describe none of the listed groups."""
-    listed = [each for each in source.groups() if each.group != GROUP and each.type != SHARE]
+    listed = [
+        listing for listing in source.groups() if listing.group != GROUP and listing.type != SHARE
+    ]
     fetched = source.do(fetch_listed(listed))
     chosen, denials = {}, []
-    for each in listed:
-        group, found = Offsets(), fetched.get(each.group)
+    for listing in listed:
+        group, parts = Offsets(), fetched.get(listing.group)
         try:
-            if found is None or any(part.error_code for part in found.values()):
+            if parts is None or any(part.error_code for part in parts.values()):
                 # A request of its own finds a coordinator that has moved, and waits while it loads.
-                found = source.do(fetch(each.group))
+                parts = source.do(fetch(listing.group))
         except ApiError as error:
-            found = {}
+            parts = {}
             if error.code in DENIALS:
                 denials.append(error)
                 group.note = "not copied, since this user may not describe it in the source"
-            elif each.type in KNOWN_TYPES and error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
+            elif listing.type in KNOWN_TYPES and error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
                 raise
-        for tp, part in found.items():
+        for tp, part in parts.items():
             if tp.topic not in topics:
                 continue
             if part.error_code:
@@ -73,10 +75,12 @@ def read(source: Admin, topics: Container[str]) -> dict[str, Offsets]:
                 group.is_missing = True
             else:
                 group.offsets[tp], group.metadata[tp] = part.committed_offset, part.metadata or ""
-        if each.type not in KNOWN_TYPES and not found:
-            group.note = f"not copied, since kcluster does not know groups of the type {each.type}"
+        if listing.type not in KNOWN_TYPES and not parts:
+            group.note = (
+                f"not copied, since kcluster does not know groups of the type {listing.type}"
+            )
         if group.offsets or group.note:
-            chosen[each.group] = group
+            chosen[listing.group] = group
     if denials and len(denials) == len(listed):
         raise denials[0]
     return chosen
@@ -86,12 +90,12 @@ def share_groups(source: Admin, topics: Container[str]) -> list[str]:
     """Return the share groups that read one of these topics, or whose topics are not known. They
     are not copied, because Kafka does not tell which records after the start offset are
     accepted."""
-    listed = [each for each in source.groups() if each.type == SHARE]
-    found = source.do(starts_by_listed(listed))
+    listed = [group for group in source.groups() if group.type == SHARE]
+    starts = source.do(starts_by_listed(listed))
     return [
-        each.group
-        for each in listed
-        if each.group not in found or any(tp.topic in topics for tp in found[each.group])
+        group.group
+        for group in listed
+        if group.group not in starts or any(tp.topic in topics for tp in starts[group.group])
     ]
 
 

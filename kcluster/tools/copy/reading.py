@@ -52,11 +52,11 @@ class Rule:
         """Yield the selected and changed records as one list. If a record cannot be changed, yield
         those before it, and then raise `Stopped`."""
         if self.since_ms is not None:
-            records = [each for each in records if each.timestamp >= self.since_ms]
+            records = [record for record in records if record.timestamp >= self.since_ms]
         if self.keys:
-            records = [each for each in records if each.key in self.keys]
+            records = [record for record in records if record.key in self.keys]
         if self.sample is not None:
-            records = [each for each in records if _lot(each) < self.sample]
+            records = [record for record in records if _lot(record) < self.sample]
         if self.change is None:
             yield records
             return

@@ -79,12 +79,12 @@ class RecordCopy:
         """Whether each partition is stopped, or has reached the end that it had at the start; with
         `follows`, the end that it had a moment ago."""
         has_started = self._starting is not None and self._starting.is_done
-        return has_started and all(each.is_caught_up for each in self._copies.values())
+        return has_started and all(copy.is_caught_up for copy in self._copies.values())
 
     @property
     def stopped(self) -> list[Finding]:
         """The partitions that cannot go on."""
-        stopped = [each.stopped for each in self._copies.values() if each.stopped]
+        stopped = [copy.stopped for copy in self._copies.values() if copy.stopped]
         return [*stopped, *self._lacking.values()]
 
     @property
@@ -94,25 +94,25 @@ class RecordCopy:
         return [
             Finding(
                 tp,
-                f"the source deleted {each.pairs.overtaken:,} offsets before they were copied",
+                f"the source deleted {copy.pairs.overtaken:,} offsets before they were copied",
                 "raise retention.ms and retention.bytes of the topic in the source",
             )
-            for tp, each in self._copies.items()
-            if each.pairs is not None and each.pairs.overtaken
+            for tp, copy in self._copies.items()
+            if copy.pairs is not None and copy.pairs.overtaken
         ]
 
     @property
     def open_transactions(self) -> dict[TopicPartition, int]:
         """The partitions whose copy ends at a transaction that was open at first, each with the
         first offset of that transaction."""
-        copies = [each for each in self._copies.values() if not each.stopped]
-        return {each.tp: each.end for each in copies if each.has_open_transaction}
+        copies = [copy for copy in self._copies.values() if not copy.stopped]
+        return {copy.tp: copy.end for copy in copies if copy.has_open_transaction}
 
     @property
     def held_back(self) -> dict[TopicPartition, int]:
         """Those of `open_transactions` with committed records behind the transaction."""
-        found = self.open_transactions
-        return {tp: offset for tp, offset in found.items() if self._copies[tp].is_held_back}
+        offsets = self.open_transactions
+        return {tp: offset for tp, offset in offsets.items() if self._copies[tp].is_held_back}
 
     # --- what it does
 
@@ -125,8 +125,8 @@ class RecordCopy:
             for task in self._tasks
             for index in range(self._target.partitions(task.name))
         ]
-        self._wait(together([each.guarded(each.check()) for each in copies]))
-        return [each.stopped for each in copies if each.stopped]
+        self._wait(together([copy.guarded(copy.check()) for copy in copies]))
+        return [copy.stopped for copy in copies if copy.stopped]
 
     def sample(self, on_record: Callable[[str, Record], object]) -> None:
         """Call `on_record` with the topic and the record, for the oldest and newest records of some
@@ -147,10 +147,10 @@ class RecordCopy:
             self._turn(left_ms)
         _raise_if_stopped(self._starting)
         copies = self._copies.values()
-        begun = [(each.pairs, each.end) for each in copies if each.pairs is not None]
+        begun = [(copy.pairs, copy.end) for copy in copies if copy.pairs is not None]
         return Progress(
-            sum(each.records for each in copies),
-            sum(each.bytes for each in copies),
+            sum(copy.records for copy in copies),
+            sum(copy.bytes for copy in copies),
             sum(pairs.source - pairs.sources[0] for pairs, _ in begun),
             sum(max(end, pairs.source) - pairs.sources[0] for pairs, end in begun),
         )
@@ -163,8 +163,8 @@ class RecordCopy:
     def finish(self) -> None:
         """Stop reading, wait for the batches that are on their way, and save the checkpoints."""
         self._is_finished = self._source.gives_up = self._target.gives_up = True
-        for each in self._copies.values():
-            each.is_ending = True
+        for copy in self._copies.values():
+            copy.is_ending = True
         until_ms = self._now_ms() + FINISH_MS
         while not all(run.is_done for run in self._runs) and self._now_ms() < until_ms:
             self._turn(STEP_MS_MAX)
@@ -173,7 +173,7 @@ class RecordCopy:
         """For offsets of the source, return the target's offsets of the first copied records at or
         after them. An offset that the copy has not reached is left out, except after `finish` in a
         partition that was copied to its end: it then gives the end of the target."""
-        found: dict[TopicPartition, int] = {}
+        results: dict[TopicPartition, int] = {}
 
         def one(copy: PartitionCopy, offset: int) -> Operation[None]:
             is_whole = copy.is_caught_up and not (copy.stopped or copy.is_held_back)
@@ -181,26 +181,30 @@ class RecordCopy:
                 offset = min(offset, copy.pairs.source)
             with contextlib.suppress(Stopped):
                 if (new := (yield from translate(copy, offset))) is not None:
-                    found[copy.tp] = new
+                    results[copy.tp] = new
 
         operations = [one(self._copies[tp], at) for tp, at in offsets.items() if tp in self._copies]
         self._wait(together(map(self._turns.run, operations)))
-        return found
+        return results
 
     def compare(self, on_progress: Callable[[Progress], object] = lambda _: None) -> list[Finding]:
         """Compare both clusters after `finish`, and return the first difference of each partition
         that is not stopped."""
         comparisons = {
-            tp: Comparison(each)
-            for tp, each in self._copies.items()
-            if each.pairs is not None and not each.stopped
+            tp: Comparison(copy)
+            for tp, copy in self._copies.items()
+            if copy.pairs is not None and not copy.stopped
         }
-        total = sum(each.total for each in comparisons.values())
-        started = {tp: self._start(self._turns.run(one.run())) for tp, one in comparisons.items()}
+        total = sum(check.total for check in comparisons.values())
+        started = {
+            tp: self._start(self._turns.run(check.run())) for tp, check in comparisons.items()
+        }
         for running in started.values():
             while not running.is_done:
                 self._turn(STEP_MS_MAX)
-                on_progress(Progress(0, 0, sum(each.done for each in comparisons.values()), total))
+                on_progress(
+                    Progress(0, 0, sum(check.done for check in comparisons.values()), total)
+                )
         return [
             Finding(tp, running.error.text, running.error.hint)
             for tp, running in started.items()
@@ -249,15 +253,15 @@ class RecordCopy:
         new = [self._new_copy(task, index) for index in range(known, min(wanted, there))]
         if not new or self._is_finished:
             return
-        self._copies.update((each.tp, each) for each in new)
+        self._copies.update((copy.tp, copy) for copy in new)
         try:
             yield from begin(new, self._copies[TopicPartition(task.name, 0)])
         except Stopped as stopped:
-            for each in new:
-                each.stopped = each.stopped or Finding(each.tp, stopped.text, stopped.hint)
-        for each in new:
-            if not each.stopped:
-                self._runs.append((yield Start(each.run(follows=self._follows))))
+            for copy in new:
+                copy.stopped = copy.stopped or Finding(copy.tp, stopped.text, stopped.hint)
+        for copy in new:
+            if not copy.stopped:
+                self._runs.append((yield Start(copy.run(follows=self._follows))))
 
     # --- I/O
 
@@ -279,7 +283,7 @@ class RecordCopy:
         """Wait until one of the clusters responds or something is due, and do what follows."""
         now_ms = self._now_ms()
         deadlines = [core.next_deadline() for core, _ in self._drivers]
-        wait_ms = min([timeout_ms, *(each - now_ms for each in deadlines if each is not None)])
+        wait_ms = min([timeout_ms, *(due - now_ms for due in deadlines if due is not None)])
         if not self._is_busy and wait_ms > 0:
             self._selector.select(min(wait_ms, STEP_MS_MAX) / 1000)
         self._source.now_ms = self._target.now_ms = self._now_ms()

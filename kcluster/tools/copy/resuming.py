@@ -64,10 +64,10 @@ def _after_equal(source: Reader, unsaved: Counter[int], removed: int) -> Operati
     left, first_other = unsaved.total(), None
     while part := (yield from source.records()):
         for record in part:
-            if not unsaved[found := digest(record)]:
-                found = digest(record, has_time=False)
-            if unsaved[found]:
-                unsaved[found] -= 1
+            if not unsaved[hashed := digest(record)]:
+                hashed = digest(record, has_time=False)
+            if unsaved[hashed]:
+                unsaved[hashed] -= 1
                 left, first_other = left - 1, None
                 if not left:
                     return record.offset + 1

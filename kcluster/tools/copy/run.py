@@ -71,7 +71,7 @@ def copy_topics(
 def named_topics(source: Side, names: Sequence[str], here: list[Topic]) -> list[Topic]:
     """Return the topics in `here` that have these names. Raises UsageError for a missing or
     internal one."""
-    known = {each.name: each for each in here}
+    known = {topic.name: topic for topic in here}
     for name in names:
         if name not in known:
             near = ", ".join(difflib.get_close_matches(name, known))
@@ -120,7 +120,7 @@ class Copy:
 
     def _make_plan(self) -> None:
         plan, here = self.plan, self._source.topics(internal=True)
-        there = {each.name: each for each in self._target.topics()}
+        there = {topic.name: topic for topic in self._target.topics()}
         self._refuse_same_cluster(here, there)
         plan.topics, plan.refusals = self._plan_topics(self._chosen(here), there, plan.notes)
         if not plan.topics:
@@ -131,7 +131,7 @@ class Copy:
             plan.refusals += [Problem("schemas", text) for text in self._schemas.conflicts]
         if self._masks is not None:
             plan.masks = self._masks.lines()
-            names = [each.name for each in here], [each.name for each in plan.topics]
+            names = [topic.name for topic in here], [topic.name for topic in plan.topics]
             self._sort_doubts(self._masks.table_doubts(*names), plan.refusals, plan.notes)
         if self._request.is_partial:
             text = "not copied with a part of the records, so programs can read all of that part"
@@ -146,7 +146,7 @@ class Copy:
         # The id alone does not tell, because container images give all their clusters the same one.
         one, other = self._source.cluster(), self._target.cluster()
         shares_broker = not set(one.brokers).isdisjoint(other.brokers)
-        shares_topic = not {each.id for each in here}.isdisjoint(x.id for x in there.values())
+        shares_topic = not {topic.id for topic in here}.isdisjoint(x.id for x in there.values())
         if one.id == other.id and (shares_broker or shares_topic):
             raise InvalidInput(
                 "the source and the target are the same cluster",
@@ -156,10 +156,12 @@ class Copy:
 
     def _chosen(self, here: list[Topic]) -> list[Topic]:
         if not self._request.topics:
-            if left := [each.name for each in here if is_internal(each) and each.name[0] != "_"]:
+            if left := [
+                topic.name for topic in here if is_internal(topic) and topic.name[0] != "_"
+            ]:
                 text = f"left out as internal, unless they are named: {', '.join(left)}"
                 self.plan.notes.append(Problem("topics", text))
-            return [each for each in here if not is_internal(each)]
+            return [topic for topic in here if not is_internal(topic)]
         return named_topics(self._from, self._request.topics, here)
 
     def _plan_topics(
@@ -167,19 +169,19 @@ class Copy:
     ) -> tuple[list[TopicPlan], list[Problem]]:
         """Return the plans of these topics, and why some of them cannot be copied. Warnings about
         their masks that do not refuse them are added to `warnings`."""
-        plans = [self._topics.plan(each, there.get(each.name)) for each in topics]
-        reasons = {each.name: each.refusal for each in plans if each.refusal}
+        plans = [self._topics.plan(topic, there.get(topic.name)) for topic in topics]
+        reasons = {plan.name: plan.refusal for plan in plans if plan.refusal}
         refusals = [Problem(name, text) for name, text in reasons.items()]
-        with self._records([each for each in plans if not each.refusal]) as records:
+        with self._records([plan for plan in plans if not plan.refusal]) as records:
             foreign = records.foreign()
             if self._masks is not None:
                 records.sample(self._masks.try_record)
-        for each in foreign:
-            if each.tp.topic not in reasons:
-                reasons[each.tp.topic] = each.text
-                refusals.append(self._problem(each))
+        for finding in foreign:
+            if finding.tp.topic not in reasons:
+                reasons[finding.tp.topic] = finding.text
+                refusals.append(self._problem(finding))
         if self._masks is not None:
-            names = [each.name for each in plans if not each.refusal]
+            names = [plan.name for plan in plans if not plan.refusal]
             self._sort_doubts(self._masks.doubts(names), refusals, warnings)
             warnings += [Problem(name, text) for name in names if (text := self._masks.twins(name))]
         return plans, refusals
@@ -187,9 +189,9 @@ class Copy:
     def _sort_doubts(
         self, doubts: Iterable[Doubt], refusals: list[Problem], warnings: list[Problem]
     ) -> None:
-        for each in doubts:
-            refuses = each.is_mistake or self._request.strict
-            (refusals if refuses else warnings).append(Problem(each.topic, each.text, each.hint))
+        for doubt in doubts:
+            refuses = doubt.is_mistake or self._request.strict
+            (refusals if refuses else warnings).append(Problem(doubt.topic, doubt.text, doubt.hint))
 
     def _plan_schemas(self) -> SchemaCopy | None:
         one, other = self._from.registry, self._to.registry
@@ -223,17 +225,17 @@ class Copy:
 
     def _plan_groups(self) -> None:
         plan = self.plan
-        found = self._read_groups(plan.notes.append)
-        plan.groups = [name for name, each in found.items() if each.offsets]
-        plan.notes += [Problem(f"group {name}", x.note) for name, x in found.items() if x.note]
-        names = [name for name, each in found.items() if any(each.metadata.values())]
+        by_group = self._read_groups(plan.notes.append)
+        plan.groups = [name for name, group in by_group.items() if group.offsets]
+        plan.notes += [Problem(f"group {name}", x.note) for name, x in by_group.items() if x.note]
+        names = [name for name, group in by_group.items() if any(group.metadata.values())]
         if names and self._masks is not None:
             text = f"the metadata of offsets is copied unmasked: {first_names(names, NAMED_MAX)}"
             plan.notes.append(Problem("masks", text))
 
     def _read_groups(self, note: Callable[[Problem], None]) -> dict[str, groups.Offsets]:
         try:
-            return groups.read(self._source, {each.name for each in self.plan.topics})
+            return groups.read(self._source, {topic.name for topic in self.plan.topics})
         except ApiError as error:
             if error.code not in DENIALS:
                 raise
@@ -241,9 +243,9 @@ class Copy:
             return {}
 
     def _note_share_groups(self) -> None:
-        if any(each.subject == "groups" for each in self.plan.notes):
+        if any(note.subject == "groups" for note in self.plan.notes):
             return  # This user may not read groups.
-        if names := groups.share_groups(self._source, {each.name for each in self.plan.topics}):
+        if names := groups.share_groups(self._source, {topic.name for topic in self.plan.topics}):
             text = (
                 f"not copied: {first_names(names, NAMED_MAX)}. In the target they begin at the end,"
                 " unless `kcluster group reset --share` gives them a start"
@@ -254,12 +256,12 @@ class Copy:
         masks, request = self._masks, self._request
         tasks = [
             TopicTask(
-                each.name,
+                plan.name,
                 request.selection,
-                masks.for_topic(each.name) if masks else None,
-                f"{request.label} {masks.label(each.name) if masks else ''}".strip(),
+                masks.for_topic(plan.name) if masks else None,
+                f"{request.label} {masks.label(plan.name) if masks else ''}".strip(),
             )
-            for each in plans
+            for plan in plans
         ]
         return RecordCopy(self._from.brokers, self._to.brokers, tasks, follows=follows)
 
@@ -273,12 +275,12 @@ class Copy:
         with _explained("the copy has stopped; the same command goes on with it"):
             if self._schemas is not None:
                 self._schemas.carry_out()
-            for each in self.plan.topics:
-                self._topics.open(each)
+            for topic in self.plan.topics:
+                self._topics.open(topic)
             if not self._request.follow or self._follow():
                 self._complete()
         if self._masks is not None:
-            notes = self._masks.notes([each.name for each in self.plan.topics])
+            notes = self._masks.notes([topic.name for topic in self.plan.topics])
             self._result.notes += [Problem(name, text) for name, text in notes]
         return self._result
 
@@ -310,8 +312,8 @@ class Copy:
         held_back = records.held_back
         if new := {tp: at for tp, at in held_back.items() if (tp, at) not in self._held_back}:
             self._held_back.update(new.items())
-            for each in transactions.findings(self._source, self._from, new, is_held_back=True):
-                self._notify(self._problem(each))
+            for finding in transactions.findings(self._source, self._from, new, is_held_back=True):
+                self._notify(self._problem(finding))
         if not held_back:
             copied = "those of the other partitions" if records.stopped else "all"
             self._notify(Problem("records", f"{copied} are copied, and new ones follow"))
@@ -321,8 +323,8 @@ class Copy:
         count = len(self.plan.topics)
         if error := schemas.error:
             self._notify(Problem("schemas", f"{error.what}: {error.why}"))
-        for each in self._schema_notes():
-            self._notify(each)
+        for note in self._schema_notes():
+            self._notify(note)
         try:
             self._add_new()
             records.refresh()
@@ -333,7 +335,7 @@ class Copy:
 
     def _add_new(self) -> None:
         """Create in the target the partitions and topics that have been added to the source."""
-        planned = {each.name: each for each in self.plan.topics}
+        planned = {known.name: known for known in self.plan.topics}
         for topic in self._source.topics():
             plan = planned.get(topic.name)
             if plan is not None and plan.id == topic.id and len(topic.partitions) > plan.partitions:
@@ -343,12 +345,12 @@ class Copy:
                 self._add_topic(topic)
 
     def _add_topic(self, topic: Topic) -> None:
-        there = {each.name: each for each in self._target.topics()}
+        there = {known.name: known for known in self._target.topics()}
         warnings: list[Problem] = []
         [plan], refusals = self._plan_topics([topic], there, warnings)
         self._refused_topics[topic.name] = refusals
-        for each in refusals:
-            self._notify(Problem(each.subject, f"this new topic is not copied: {each.text}"))
+        for problem in refusals:
+            self._notify(Problem(problem.subject, f"this new topic is not copied: {problem.text}"))
         if not refusals:
             unmasked = ", unmasked" if self._masks and not self._masks.has_masks(plan.name) else ""
             self._topics.open(plan)
@@ -379,20 +381,24 @@ class Copy:
             self._report_transactions(records)
             self._write_groups(records)
         result.differences += [
-            Problem(f"group {each.name}", each.note) for each in result.groups if each.is_missing
+            Problem(f"group {group.name}", group.note)
+            for group in result.groups
+            if group.is_missing
         ]
         self._close_topics()
         self._write_acls()
-        result.differences += [each for some in self._refused_topics.values() for each in some]
+        result.differences += [
+            problem for some in self._refused_topics.values() for problem in some
+        ]
         result.is_complete = True
 
     def _report_transactions(self, records: RecordCopy) -> None:
         held_back = records.held_back
         others = {tp: at for tp, at in records.open_transactions.items() if tp not in held_back}
-        found = transactions.findings(self._source, self._from, held_back, is_held_back=True)
-        self._result.differences += map(self._problem, found)
-        found = transactions.findings(self._source, self._from, others, is_held_back=False)
-        self._result.notes += map(self._problem, found)
+        findings = transactions.findings(self._source, self._from, held_back, is_held_back=True)
+        self._result.differences += map(self._problem, findings)
+        findings = transactions.findings(self._source, self._from, others, is_held_back=False)
+        self._result.notes += map(self._problem, findings)
 
     def _steps(self, records: RecordCopy) -> Iterator[None]:
         result = self._result
@@ -403,8 +409,8 @@ class Copy:
             self._watcher.copied(
                 Progress(result.records, result.bytes, now.offsets_done, now.offsets_total)
             )
-            for each in (*records.stopped, *records.gaps):
-                self._notify(self._problem(each))
+            for finding in (*records.stopped, *records.gaps):
+                self._notify(self._problem(finding))
             yield
 
     def _write_schemas(self) -> list[Problem]:
@@ -428,11 +434,11 @@ class Copy:
     def _close_topics(self) -> None:
         """Give the copied topics their final settings. A topic with differences stays without
         retention: the target may have the only copy of its records."""
-        subjects = {each.subject for each in self._result.differences}
+        subjects = {problem.subject for problem in self._result.differences}
         for plan in self.plan.topics:
             if subjects.isdisjoint(f"{plan.name}-{index}" for index in range(plan.partitions)):
                 notes, difference = self._topics.close(plan)
-                self._result.notes += [Problem(plan.name, each) for each in notes]
+                self._result.notes += [Problem(plan.name, note) for note in notes]
                 if difference:
                     hint = "create the topic in the target with these settings, and copy it again"
                     self._result.differences.append(Problem(plan.name, difference, hint))

@@ -87,7 +87,7 @@ class SchemaCopy:
         """Return the lines about schemas for the plan of the copy."""
         if not self._wanted:
             return [*map(printable, self._notes)]
-        count = sum(len(each.versions) for each in self._wanted.values())
+        count = sum(len(subject.versions) for subject in self._wanted.values())
         line = f"{counted(count, 'version')} of {counted(len(self._wanted), 'subject')}"
         if there := count - len(self._missing):
             line += f", of which the target already has {there:,}"
@@ -184,15 +184,17 @@ class SchemaCopy:
             if is_full or not self._is_copied(name, listed if is_whole else {}):
                 subjects[name] = self._read(name, listed)
             for number in (subjects.get(name) or self._done[name]).versions:
-                names += [each.subject for each in self._entries[name, number].references or ()]
-        if empty := {name for name, each in subjects.items() if not each.versions}:
+                names += [
+                    reference.subject for reference in self._entries[name, number].references or ()
+                ]
+        if empty := {name for name, subject in subjects.items() if not subject.versions}:
             # A subject may just have been deleted for good. Or a proxy responds with 404 for a `/`
             # in it.
             for name in sorted(empty.intersection(self._chosen())):
                 self._note_unread(f"{name} is left out, since the source shows no version of it.")
         for name in self._done.keys() - seen if not self._unread else ():
             self._note(f"The source no longer shows {name}. The target keeps it.")
-        return {name: each for name, each in subjects.items() if each.versions}
+        return {name: subject for name, subject in subjects.items() if subject.versions}
 
     def _is_copied(self, name: str, listed: dict[int, Entry]) -> bool:
         """Whether the source has no other versions of a subject than those that were copied. This
@@ -200,7 +202,7 @@ class SchemaCopy:
         if name not in self._done:
             return False
         ids = {number: self._entries[name, number].id for number in self._done[name].versions}
-        if any(ids.get(number) != each.id for number, each in listed.items()):
+        if any(ids.get(number) != entry.id for number, entry in listed.items()):
             return False
         return listed.keys() == ids.keys() or self._numbers(self._source, name) == ids.keys()
 
@@ -227,8 +229,8 @@ class SchemaCopy:
                 raise  # Requests for each subject would make that worse.
             return {}, False  # Some registries lack this route, or fail on a long list.
         listing: _Listing = {}
-        for each in entries:
-            listing.setdefault(each.subject or "", {})[each.version or 0] = each
+        for entry in entries:
+            listing.setdefault(entry.subject or "", {})[entry.version or 0] = entry
         return listing, is_whole
 
     def _entry(self, subject: str, number: int) -> Entry:
@@ -294,7 +296,7 @@ class SchemaCopy:
             self._found[name] = self._subject(target, name, self._there.get(name, ()))
             self._modes[name] = self._setting(target, "mode", name)
         self._ordered = self._references_first()
-        self._missing = [each for each in self._ordered if self._is_missing(each)]
+        self._missing = [place for place in self._ordered if self._is_missing(place)]
         self._levels = self._levels_to_set() if wanted else {}
         for name, mode in self._modes.items():
             if mode == "IMPORT":
@@ -314,8 +316,8 @@ class SchemaCopy:
         as it is, because it also applies to other subjects."""
         ours, theirs = (self._setting(x, "config", None) for x in (self._source, self._target))
         levels = {}
-        for name, each in self._wanted.items():
-            level, there = each.level, self._found[name].level
+        for name, subject in self._wanted.items():
+            level, there = subject.level, self._found[name].level
             if level is None:
                 level, there = ours, there or theirs
             if level and level != there:
@@ -323,30 +325,30 @@ class SchemaCopy:
         return levels
 
     def _references_first(self) -> list[Place]:
-        places = [(name, number) for name, each in self._wanted.items() for number in each.versions]
+        places = [
+            (name, number) for name, subject in self._wanted.items() for number in subject.versions
+        ]
         needs = {
-            place: [(each.subject, each.version) for each in self._entries[place].references or ()]
+            place: [(ref.subject, ref.version) for ref in self._entries[place].references or ()]
             for place in sorted(places)
         }
         try:
-            return [
-                each for each in graphlib.TopologicalSorter(needs).static_order() if each in needs
-            ]
+            return [key for key in graphlib.TopologicalSorter(needs).static_order() if key in needs]
         except graphlib.CycleError as error:
             subject, _ = error.args[1][0]
             raise UsageError(printable(f"the references of {subject} form a circle")) from None
 
     def _conflicts(self) -> list[str]:
-        target, found = self._target, []
+        target, texts = self._target, []
         if not self._ordered:
             return []
         shared_mode = self._setting(target, "mode", None)
         for name in {name for name, _ in self._missing} | set(self._levels):
             if (mode := self._modes[name] or shared_mode or "").startswith("READONLY"):
-                found.append(f"The target has {name} in the mode {mode}.")
-        ids = {each.id for each in self._entries.values()}
-        listed = [each for versions in self._there.values() for each in versions.values()]
-        other_ids = {_content(each): each.id for each in listed if each.id not in ids}
+                texts.append(f"The target has {name} in the mode {mode}.")
+        ids = {entry.id for entry in self._entries.values()}
+        listed = [entry for versions in self._there.values() for entry in versions.values()]
+        other_ids = {_content(entry): entry.id for entry in listed if entry.id not in ids}
         for name, number in self._ordered:
             self._check_end()
             ours, where = self._entries[name, number], f"version {number} of {name}"
@@ -354,7 +356,7 @@ class SchemaCopy:
             is_listed = there is not None and there.id == ours.id
             theirs = there if is_listed else target.find(Entry, "GET", f"/schemas/ids/{ours.id}")
             if theirs and not self._is_same(ours, theirs):
-                found.append(
+                texts.append(
                     f"The id {ours.id} of {where} belongs to another schema in the target."
                 )
                 continue
@@ -363,14 +365,14 @@ class SchemaCopy:
             else:  # Some registries refuse a second id for a schema (schema-registry#1748).
                 id = ours.id if theirs else other_ids.get(_content(ours), ours.id)
             if id != ours.id:
-                found.append(f"The source has the id {ours.id} for {where}, the target has {id}.")
-            for each in ours.references or ():
-                if (each.subject, each.version) not in self._entries:
-                    found.append(
-                        f"The source lacks version {each.version} of {each.subject}, to which"
+                texts.append(f"The source has the id {ours.id} for {where}, the target has {id}.")
+            for ref in ours.references or ():
+                if (ref.subject, ref.version) not in self._entries:
+                    texts.append(
+                        f"The source lacks version {ref.version} of {ref.subject}, to which"
                         f" {where} refers."
                     )
-        return found
+        return texts
 
     def _is_same(self, ours: Entry, theirs: Entry) -> bool:
         if _content(ours) == _content(theirs):

@@ -66,11 +66,11 @@ def final(source: Sequence[Config], defaults: Mapping[str, str], given: Values) 
     """Return the settings that a topic has after the copy. `defaults` are those of the target, as
     far as they are known, and `given` those of the user."""
     return {
-        each.name: each.value
-        for each in source
-        if each.value is not None and each.name not in OF_BROKERS
-        if each.source == "topic"
-        or (each.name in EFFECTIVE and each.value != _value(defaults, each.name))
+        config.name: config.value
+        for config in source
+        if config.value is not None and config.name not in OF_BROKERS
+        if config.source == "topic"
+        or (config.name in EFFECTIVE and config.value != _value(defaults, config.name))
     } | given
 
 
@@ -107,7 +107,7 @@ def unprotected(wanted: Mapping[str, str], actual: Mapping[str, str]) -> list[st
 
 
 def policies(values: Mapping[str, str]) -> set[str]:
-    return {each.strip() for each in values.get(POLICY, "delete").split(",")}
+    return {policy.strip() for policy in values.get(POLICY, "delete").split(",")}
 
 
 def number(values: Mapping[str, str], name: str) -> int:

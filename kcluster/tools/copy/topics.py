@@ -138,8 +138,8 @@ class Topics:
         """Choose the settings. Returns the values that are in effect after the copy."""
         given, source = dict(self._request.config), _configs(self._source, plan.name)
         there = _configs(self._target, plan.name) if plan.partitions_before else None
-        present = defaults | {each.name: each.value or "" for each in there or ()}
-        own = {each.name for each in there or () if each.source == "topic"}
+        present = defaults | {config.name: config.value or "" for config in there or ()}
+        own = {config.name for config in there or () if config.source == "topic"}
         # A value that the topic has in the target hides the default, unless it is ours.
         hidden = {name for name in own if present[name] != settings.OPEN.get(name)}
         last = settings.final(source or (), defaults | dict.fromkeys(hidden, ""), given)
@@ -303,7 +303,8 @@ class Topics:
             nonlocal lacking
             while True:
                 actual = {
-                    each.name: each.value or "" for each in (yield from ops.configs(plan.name))
+                    config.name: config.value or ""
+                    for config in (yield from ops.configs(plan.name))
                 }
                 names = settings.unprotected(final, actual)
                 lacking = {name: wanted[name] for name in names if name in wanted}

@@ -25,8 +25,8 @@ def findings(
     committed records are behind them."""
     known = {}
     with contextlib.suppress(ApiError):  # The user may lack the ACLs, or Kafka the requests.
-        for each in admin.do(open_transactions(first_offsets), NAMES_MS) if first_offsets else ():
-            known[TopicPartition(each.topic, each.partition), each.first_offset] = each
+        for entry in admin.do(open_transactions(first_offsets), NAMES_MS) if first_offsets else ():
+            known[TopicPartition(entry.topic, entry.partition), entry.first_offset] = entry
     for tp, offset in first_offsets.items():
         name, argument = "a transaction", str(tp)
         if found := known.get((tp, offset)):

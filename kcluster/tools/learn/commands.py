@@ -101,7 +101,7 @@ class Commands:
     def run(self, commands: Sequence[str]) -> bool:
         """Run the commands one after the other in the background, until one fails. Return False if
         too many run already, or the lesson is not ready."""
-        self._threads = [each for each in self._threads if each.is_alive()]
+        self._threads = [thread for thread in self._threads if thread.is_alive()]
         if self._is_closed or not self.is_ready or len(self._threads) >= RUNNING_MAX:
             return False
         self._start(lambda: self._run_in_order(commands))
@@ -126,15 +126,15 @@ class Commands:
 
     def shown(self, command: str) -> str:
         """The command as it can be typed in another terminal."""
-        found = KILL.fullmatch(command)
-        if found is None:
+        kill = KILL.fullmatch(command)
+        if kill is None:
             numbers, bar, rest = command.rpartition(" | ")
             if begins(rest, HOLD):
                 return shlex.join([sys.executable, "-m", *self._module(rest)])
             rest = _expanded(rest, [sys.executable, "-m", BILLING])
             return f"{numbers}{bar}{typed(f'kcluster {rest}')}"
-        process = self._newest(found[2])
-        return f"kill -{found[1]} {process.pid if process is not None else 'PID'}"
+        process = self._newest(kill[2])
+        return f"kill -{kill[1]} {process.pid if process is not None else 'PID'}"
 
     def _module(self, command: str) -> list[str]:
         """The module that carries out this command, and its arguments."""
@@ -146,12 +146,12 @@ class Commands:
     def _newest(self, words: str) -> subprocess.Popen[str] | None:
         """The command that was started last of those that begin with these words."""
         with self._lock:
-            found = [
+            matches = [
                 process
                 for process, command in self._running.items()
                 if begins(command, words) and process.poll() is None
             ]
-        return found[-1] if found else None
+        return matches[-1] if matches else None
 
     def close(self, wait_s: float = END_S) -> None:
         """End all commands as Ctrl-C does. Those that run after `wait_s` are killed."""
@@ -184,15 +184,15 @@ class Commands:
                 return
 
     def _run(self, command: str) -> Ended:
-        if found := KILL.fullmatch(command):
-            process = self._newest(found[2])
+        if kill := KILL.fullmatch(command):
+            process = self._newest(kill[2])
             if process is None:
                 problem = (
-                    f"{found[2]!r} is not running; the step that starts it has to be done again"
+                    f"{kill[2]!r} is not running; the step that starts it has to be done again"
                 )
                 self._add(Printed(command, problem, is_note=True))
                 return Ended(command, 1)
-            process.send_signal(SIGNALS[found[1]])
+            process.send_signal(SIGNALS[kill[1]])
             return Ended(command, 0)
         numbers, _, rest = command.rpartition(" | ")
         source: subprocess.Popen[bytes] | None = None

@@ -41,7 +41,7 @@ SUPERVISOR_EVENTS: Final = {
 """Events of processes, which have no trace class, with their further fields."""
 
 EVENTS: Final[Mapping[str, tuple[str, ...]]] = {
-    **{each.__name__: each.__struct_fields__ for each in get_args(traces.AnyTrace)},
+    **{trace.__name__: trace.__struct_fields__ for trace in get_args(traces.AnyTrace)},
     **SUPERVISOR_EVENTS,
 }
 """The events that a condition may name, with their fields."""
@@ -61,9 +61,9 @@ class State:
     def partitions(self, topic: str, partition: int = -1) -> list[PartitionStatus]:
         """The partitions of a topic, or one of them."""
         return [
-            each
-            for each in (self.snapshot.partitions if self.snapshot is not None else [])
-            if each.topic == topic and partition in (-1, each.partition)
+            status
+            for status in (self.snapshot.partitions if self.snapshot is not None else [])
+            if status.topic == topic and partition in (-1, status.partition)
         ]
 
 
@@ -120,23 +120,23 @@ class EventHappens(msgspec.Struct, frozen=True):
         match."""
         if not isinstance(happening, ClusterEvent) or happening.event != self.event:
             return None
-        found: Figures = {
+        values: Figures = {
             **happening.fields,
             "topic": happening.topic,
             "partition": happening.partition,
             "broker": happening.broker,
             "type": happening.type,
         }
-        if not all(_fits(found, name, value) for name, value in self.wanted.items()):
+        if not all(_fits(values, name, value) for name, value in self.wanted.items()):
             return None
-        return {f"{self.event}.{name}": value for name, value in found.items()}
+        return {f"{self.event}.{name}": value for name, value in values.items()}
 
 
-def _fits(found: Figures, name: str, wanted: str | int | bool) -> bool:
+def _fits(values: Figures, name: str, wanted: str | int | bool) -> bool:
     if name.endswith(AT_LEAST):
-        value = found.get(name.removesuffix(AT_LEAST))
+        value = values.get(name.removesuffix(AT_LEAST))
         return isinstance(value, int) and isinstance(wanted, int) and value >= wanted
-    return found.get(name) == wanted
+    return values.get(name) == wanted
 
 
 class CommandRuns(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -211,29 +211,29 @@ class TopicIs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     also_before: bool = False
 
     def holds(self, now: State, before: State) -> bool:
-        found = now.partitions(self.topic, self.partition)
-        if not found:
+        parts = now.partitions(self.topic, self.partition)
+        if not parts:
             return False
         if self.new_records:
-            known = sum(log_end(each) for each in before.partitions(self.topic, self.partition))
-            if sum(log_end(each) for each in found) - known < self.new_records:
+            known = sum(log_end(part) for part in before.partitions(self.topic, self.partition))
+            if sum(log_end(part) for part in parts) - known < self.new_records:
                 return False
-        if self.records_at_most is not None and sum(map(_records, found)) > self.records_at_most:
+        if self.records_at_most is not None and sum(map(_records, parts)) > self.records_at_most:
             return False
-        if self.partitions and len(found) != self.partitions:
+        if self.partitions and len(parts) != self.partitions:
             return False
-        if self.in_sync and any(len(each.isr) != self.in_sync for each in found):
+        if self.in_sync and any(len(part.isr) != self.in_sync for part in parts):
             return False
         if self.has_leader is not None and any(
-            (each.leader != NO_LEADER) != self.has_leader for each in found
+            (part.leader != NO_LEADER) != self.has_leader for part in parts
         ):
             return False
         if self.open_transaction is not None and self.open_transaction != any(
-            each.last_stable_offset is not None and each.last_stable_offset < high_watermark(each)
-            for each in found
+            part.last_stable_offset is not None and part.last_stable_offset < high_watermark(part)
+            for part in parts
         ):
             return False
-        above = sum(log_end(each) - high_watermark(each) for each in found)
+        above = sum(log_end(part) - high_watermark(part) for part in parts)
         return not self.unconfirmed or above >= self.unconfirmed
 
     def figures(self, now: State, before: State) -> Figures:
@@ -241,10 +241,10 @@ class TopicIs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         `new_records`."""
         if not self.new_records:
             return {}
-        known = {each.partition: log_end(each) for each in before.partitions(self.topic)}
+        known = {part.partition: log_end(part) for part in before.partitions(self.topic)}
         new = {
-            f"{each.topic}-{each.partition}": log_end(each) - known.get(each.partition, 0)
-            for each in now.partitions(self.topic)
+            f"{part.topic}-{part.partition}": log_end(part) - known.get(part.partition, 0)
+            for part in now.partitions(self.topic)
         }
         return {
             "written": sum(new.values()),
@@ -292,11 +292,11 @@ class GroupIs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 def _has_committed(group: Group) -> bool:
     """Whether the group has committed any offset, without which it has no lag."""
-    return any(each.committed is not None for each in group.partitions)
+    return any(part.committed is not None for part in group.partitions)
 
 
 def lag_of(group: Group) -> int:
-    return sum(each.lag or 0 for each in group.partitions)
+    return sum(part.lag or 0 for part in group.partitions)
 
 
 def idle_members(group: Group) -> int:
@@ -311,7 +311,9 @@ class BrokersAre(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def holds(self, now: State, before: State) -> bool:
         if now.snapshot is None:
             return False
-        return self.brokers_down == sum(each.state != "running" for each in now.snapshot.brokers)
+        return self.brokers_down == sum(
+            broker.state != "running" for broker in now.snapshot.brokers
+        )
 
 
 HappeningCondition = EventHappens | CommandRuns | KeyPressed
@@ -342,9 +344,9 @@ def parse(raw: RawCondition) -> Condition:
         raise ValueError(f"there is no event {name!r}; there are {', '.join(sorted(EVENTS))}")
     wanted = {field: value for field, value in raw.items() if field != "event"}
     allowed = list(dict.fromkeys((*EVENT_FIELDS, *EVENTS[name])))
-    for each in wanted:
-        if each.removesuffix(AT_LEAST) not in allowed:
-            raise ValueError(f"{name} has no field {each!r}; it has {', '.join(allowed)}")
+    for key in wanted:
+        if key.removesuffix(AT_LEAST) not in allowed:
+            raise ValueError(f"{name} has no field {key!r}; it has {', '.join(allowed)}")
     return EventHappens(name, wanted)
 
 

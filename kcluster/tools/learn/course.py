@@ -111,7 +111,7 @@ class Course:
     def next_lesson(self) -> str:
         """The lesson with which the learner may go on: the last one if it is not done, or else the
         first one after it that is not."""
-        names = [each.name for each in self.lessons]
+        names = [lesson.name for lesson in self.lessons]
         at = names.index(self.progress.last) if self.progress.last in names else 0
         return next(
             (name for name in names[at:] + names[:at] if name not in self.progress.done), names[at]
@@ -122,7 +122,7 @@ class Course:
     def begin(self, name: str) -> list[str]:
         """Open a lesson from its beginning. Returns the commands that make the cluster ready for
         it: all brokers run, no fault is active, and its topics are new."""
-        read = next(each for each in self.lessons if each.name == name)
+        read = next(lesson for lesson in self.lessons if lesson.name == name)
         self.open = OpenLesson(read)
         self.progress.last = name
         commands = []
@@ -133,7 +133,7 @@ class Course:
                 commands.append("heal")
             if states - {"running", "starting", "paused"}:
                 commands.append("start-broker --all")
-            topics = {each.topic for each in snapshot.partitions} & set(read.lesson.topics)
+            topics = {part.topic for part in snapshot.partitions} & set(read.lesson.topics)
             if topics:
                 commands.append(f"topic delete {' '.join(sorted(topics))}")
         return [*commands, *read.lesson.prepare]
@@ -168,7 +168,7 @@ class Course:
         if not run(commands):
             return "the lesson is not ready yet, or too many of its commands are running"
         lesson.started, lesson.started_ns = commands, now_ns
-        lesson.step_of.update({each.removesuffix(" &"): lesson.place for each in commands})
+        lesson.step_of.update({command.removesuffix(" &"): lesson.place for command in commands})
         return ""
 
     def back(self, now_ns: int) -> None:
@@ -205,7 +205,7 @@ class Course:
             if happening.line in lines or len(lines) < LINES_MAX:
                 lines[happening.line] += 1
         if self.open is not None and isinstance(happening, Ended) and happening.exit_code:
-            started = [each.removesuffix(" &") for each in self.open.started]
+            started = [command.removesuffix(" &") for command in self.open.started]
             if happening.command in started:
                 self.open.started = []
         return self._check_step((happening,), now_ns)
@@ -250,12 +250,12 @@ class Course:
             return ""
         if now_ns - lesson.started_ns < SLOW_NS:
             return ""
-        found = ["This takes longer than usual."]
+        parts = ["This takes longer than usual."]
         brokers = snapshot.brokers if snapshot is not None else []
-        if down := [str(each.id) for each in brokers if each.state != "running"]:
-            found.append(f"Not running: broker {', '.join(down)}. Select it by its digit, press r.")
-        found.append("If nothing helps, press d and begin the lesson again.")
-        return " ".join(found)
+        if down := [str(broker.id) for broker in brokers if broker.state != "running"]:
+            parts.append(f"Not running: broker {', '.join(down)}. Select it by its digit, press r.")
+        parts.append("If nothing helps, press d and begin the lesson again.")
+        return " ".join(parts)
 
     def commands(self) -> list[str]:
         """The commands that the key x runs now, without the word kcluster. A command is left out
@@ -263,7 +263,8 @@ class Course:
         if self.open is None or self.open.step is None:
             return []
         filled = (
-            fill_in_command(each, self.state, self.open.figures) for each in self.open.step.commands
+            fill_in_command(template, self.state, self.open.figures)
+            for template in self.open.step.commands
         )
         return [command for command in filled if command is not None]
 

@@ -41,28 +41,28 @@ PLACE: Final = re.compile(r"\{(\w+)(?:\.(\w+))?(?: +([^{}]+?))? *\}")
 
 
 def _records(partition: PartitionStatus) -> int | None:
-    found = partition.leader_replica
-    if found.log_end is None or found.log_start is None:
+    leader = partition.leader_replica
+    if leader.log_end is None or leader.log_start is None:
         return None
-    return found.log_end - found.log_start
+    return leader.log_end - leader.log_start
 
 
 def _followers(partition: PartitionStatus) -> list[int]:
-    in_sync = [each.broker for each in partition.replicas if each.broker in partition.isr]
+    in_sync = [replica.broker for replica in partition.replicas if replica.broker in partition.isr]
     return [id for id in in_sync if id != partition.leader]
 
 
 OF_PARTITION: Final[Mapping[str, Callable[[PartitionStatus], Value]]] = {
-    "leader": lambda each: each.leader if each.leader != NO_LEADER else None,
-    "follower": lambda each: next(iter(_followers(each)), None),
+    "leader": lambda part: part.leader if part.leader != NO_LEADER else None,
+    "follower": lambda part: next(iter(_followers(part)), None),
     "followers": _followers,
-    "isr": lambda each: each.isr,
-    "log_end": lambda each: each.leader_replica.log_end,
-    "last_offset": lambda each: log_end(each) - 1,
+    "isr": lambda part: part.isr,
+    "log_end": lambda part: part.leader_replica.log_end,
+    "last_offset": lambda part: log_end(part) - 1,
     "high_watermark": high_watermark,
-    "last_stable_offset": lambda each: each.last_stable_offset,
+    "last_stable_offset": lambda part: part.last_stable_offset,
     "records": _records,
-    "segments": lambda each: None if each.is_offline else len(each.leader_replica.segments),
+    "segments": lambda part: None if part.is_offline else len(part.leader_replica.segments),
 }
 """The figures of a partition, such as {leader learn-first-0}."""
 
@@ -70,7 +70,7 @@ OF_GROUP: Final[Mapping[str, Callable[[Group], Value]]] = {
     "lag": lag_of,
     "members": lambda group: len(group.members),
     "idle": idle_members,
-    "committed": lambda group: sum(each.committed or 0 for each in group.partitions),
+    "committed": lambda group: sum(part.committed or 0 for part in group.partitions),
 }
 """The figures of a consumer group, such as {lag learn-slow}."""
 
@@ -144,18 +144,18 @@ def mistakes(text: str, said: set[str]) -> Iterator[str]:
     rest = PLACE.sub("", text)
     if "{" in rest or "}" in rest:
         yield "a brace without a name; names are like {Elected.leader} or {leader learn-first-0}"
-    for found in PLACE.finditer(text):
-        word, field, subject = found.groups()
+    for match in PLACE.finditer(text):
+        word, field, subject = match.groups()
         if subject is not None:
             known = [*OF_PARTITION, *OF_GROUP, *OF_COMMAND]
             if field or word not in known:
-                yield f"{found[0]} is not known; there are {', '.join(known)}"
+                yield f"{match[0]} is not known; there are {', '.join(known)}"
             elif word in OF_PARTITION and not re.fullmatch(r"\S+-\d+", subject):
-                yield f"{found[0]} needs a partition, such as learn-first-0"
+                yield f"{match[0]} needs a partition, such as learn-first-0"
         elif field is None:
             if word not in said:
-                yield f"{found[0]} is in no `says` of a condition; there are {sorted(said)}"
+                yield f"{match[0]} is in no `says` of a condition; there are {sorted(said)}"
         elif word not in EVENTS:
-            yield f"{found[0]} is no event; there are {', '.join(sorted(EVENTS))}"
+            yield f"{match[0]} is no event; there are {', '.join(sorted(EVENTS))}"
         elif field not in (names := (*EVENT_FIELDS, *EVENTS[word], "ms")):
-            yield f"{found[0]} is not known; {word} has {', '.join(dict.fromkeys(names))}"
+            yield f"{match[0]} is not known; {word} has {', '.join(dict.fromkeys(names))}"

@@ -73,7 +73,7 @@ def read(path: Path) -> CheckedLesson:
             raise ValueError(f"it is larger than {FILE_BYTES_MAX >> 10} KiB")
         lesson = msgspec.convert(tomllib.loads(data.decode()), Lesson)
         conditions = [list(_conditions(lesson, number)) for number in range(len(lesson.steps))]
-        said = {name for each in conditions for one in each for name in _said(one)}
+        said = {name for step in conditions for one in step for name in _said(one)}
         for place, problem in _mistakes(lesson, said):
             raise ValueError(f"{place}: {problem}")
     except msgspec.ValidationError as error:
@@ -81,8 +81,8 @@ def read(path: Path) -> CheckedLesson:
     except (OSError, ValueError) as error:  # of TOML and UTF-8, too
         raise _problem(f"{path} is not a lesson", str(error)) from None
     texts = [lesson.end.why, *(text for step in lesson.steps for text in (step.do, step.then))]
-    needs_groups = any(isinstance(one, GroupIs) for each in conditions for one in each)
-    own = [one.ran for each in conditions for one in each if isinstance(one, CommandRuns)]
+    needs_groups = any(isinstance(one, GroupIs) for step in conditions for one in step)
+    own = [one.ran for step in conditions for one in step if isinstance(one, CommandRuns)]
     killed = (KILL.fullmatch(command) for step in lesson.steps for command in step.commands)
     own += [found[2] for found in killed if found is not None]
     return CheckedLesson(

@@ -59,7 +59,7 @@ class Address(msgspec.Struct, frozen=True):
         stays, because TLS may check it."""
         host = LOOPBACK[0]
         with contextlib.suppress(OSError, UnicodeError):
-            if all(each[4][0] in LOOPBACK for each in socket.getaddrinfo(self.host, None)):
+            if all(info[4][0] in LOOPBACK for info in socket.getaddrinfo(self.host, None)):
                 host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{self.before}{host}{self.between}{relay_port}{self.after}"
 
@@ -70,13 +70,13 @@ def parse(text: str) -> Address:
     text = text.strip()
     if re.search(_OTHER_PLACE, text):
         raise ValueError("a parameter names another host, port or socket")
-    if found := next(filter(None, (re.match(form, text, re.IGNORECASE) for form in _FORMS)), None):
-        words = re.split("[:+]", found["scheme"].lower())
+    if match := next(filter(None, (re.match(form, text, re.IGNORECASE) for form in _FORMS)), None):
+        words = re.split("[:+]", match["scheme"].lower())
         if "srv" in words:
             raise ValueError("with +srv, the driver asks DNS for other hosts")
-        port = int(found["port"] or next(filter(None, map(DEFAULT_PORTS.get, words)), 0))
-        before, after = text[: found.start("host")], text[found.end() :]
-        address = Address(before, found["host"].strip("[]"), ":", port, after)
+        port = int(match["port"] or next(filter(None, map(DEFAULT_PORTS.get, words)), 0))
+        before, after = text[: match.start("host")], text[match.end() :]
+        address = Address(before, match["host"].strip("[]"), ":", port, after)
     else:
         address = _parse_keywords(text)
     if not 0 < address.port < 1 << 16:

@@ -80,8 +80,8 @@ class Usage(msgspec.Struct, frozen=True):
 def seen(usages: Collection[Usage]) -> list[str]:
     """Return sentences about the libraries and settings of the program's clients, as the brokers
     saw them."""
-    reads = {each.reads for each in usages if each.isolation_level}
-    return sorted(reads) + sorted({each.writes for each in usages if each.acks is not None})
+    reads = {usage.reads for usage in usages if usage.isolation_level}
+    return sorted(reads) + sorted({usage.writes for usage in usages if usage.acks is not None})
 
 
 class Cause(msgspec.Struct, frozen=True):
@@ -97,15 +97,15 @@ class Cause(msgspec.Struct, frozen=True):
 
     def cure_for(self, usages: Collection[Usage]) -> str:
         """Return the fix in the words of the client library that has the cause."""
-        readers = [each for each in usages if each.isolation_level]
-        writers = [each for each in usages if each.acks is not None]
+        readers = [usage for usage in usages if usage.isolation_level]
+        writers = [usage for usage in usages if usage.acks is not None]
         # Kafka Streams and Spring Kafka sort after Java, as which they may also have been seen.
         chosen = readers if self.is_of_reader else writers
-        library = max((each.library for each in chosen), default="")
+        library = max((usage.library for usage in chosen), default="")
         cure = self.cures.get(library, self.cure)
         if library == "Java" and library in self.cures:  # The program may still use Spring.
             cure += f"; with {SPRING} instead: {self.cures[SPRING]}"
-        if self.needs_acks_all and any(each.acks != -1 for each in writers):
+        if self.needs_acks_all and any(usage.acks != -1 for usage in writers):
             cure = f"{WEAK_ACKS.cure_for(usages)}; {cure}"
         return cure
 
@@ -368,9 +368,9 @@ def explain(cause: Cause, usages: Collection[Usage], is_share_group: bool) -> tu
     """Return the text of a cause with what the brokers have seen, and its fix for this program."""
     if is_share_group and cause not in (REPLAY_TO_STATE, REPLAY_TO_SINK):
         cause = IN_SHARE_GROUP.get((REPLAY if cause is OUTSIDE else cause).text, cause)
-    readers = [each for each in usages if each.isolation_level]
-    writers = [each for each in usages if each.acks is not None]
-    clients = {each.reads for each in readers} if cause is UNCOMMITTED else set()
+    readers = [usage for usage in usages if usage.isolation_level]
+    writers = [usage for usage in usages if usage.acks is not None]
+    clients = {usage.reads for usage in readers} if cause is UNCOMMITTED else set()
     if cause in (WEAK_ACKS, NO_IDEMPOTENCE, REPLAY, OUTSIDE):
-        clients = {each.writes for each in writers}
+        clients = {usage.writes for usage in writers}
     return "; ".join([cause.text, *sorted(clients)]), cause.cure_for(usages)

@@ -179,7 +179,7 @@ def leader(stage: Stage) -> None:
     stage.begin()
     count = sum(tp.topic == topic for tp in stage.reference.first.ends)
     count = cluster.topic(topic, None if (topic, 0) in run.ends else count).partitions
-    partitions = [TopicPartition(topic, each) for each in range(count)]
+    partitions = [TopicPartition(topic, number) for number in range(count)]
     old = cluster.wait_for_leader(partitions[index])
     # The new broker has no other replicas, so the cut link holds up nothing else.
     follower = cluster.add_broker()
@@ -187,9 +187,13 @@ def leader(stage: Stage) -> None:
     cluster.reassign(assignment={tp: [old, follower] for tp in moved})
 
     def ahead() -> int:
-        states = [each for each in cluster.status().partitions if each.topic == topic]
-        ends = [{one.broker: one.log_end or 0 for one in each.replicas} for each in states]
-        return sum(each[old] - each[follower] for each in ends if follower in each)
+        states = [part for part in cluster.status().partitions if part.topic == topic]
+        ends = [
+            {replica.broker: replica.log_end or 0 for replica in part.replicas} for part in states
+        ]
+        return sum(
+            by_broker[old] - by_broker[follower] for by_broker in ends if follower in by_broker
+        )
 
     with cluster.fault.link(old, follower):
         run.send(stage.middle)

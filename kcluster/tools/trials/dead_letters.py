@@ -47,15 +47,15 @@ def sources(letters: Sequence[Result], files: Sequence[InputFile]) -> Sources:
 def _finder(values: dict[Line, Result], features: Features) -> Callable[[Result], list[Line]]:
     """Returns a function that finds the records of which a dead letter has all features. Each
     record is indexed by its rarest feature, so that a search looks at few records."""
-    wanted = {line: own for line, value in values.items() if (own := features(value))}
+    wanted = {line: traits for line, value in values.items() if (traits := features(value))}
     counts = Counter(feature for own in wanted.values() for feature in own)
     index: dict[Hashable, list[Line]] = {}
-    for line, own in wanted.items():
-        index.setdefault(min(own, key=counts.__getitem__), []).append(line)
+    for line, traits in wanted.items():
+        index.setdefault(min(traits, key=counts.__getitem__), []).append(line)
 
     def find(letter: Result) -> list[Line]:
-        own = features(letter)
-        return [line for one in own for line in index.get(one, ()) if wanted[line] <= own]
+        present = features(letter)
+        return [line for one in present for line in index.get(one, ()) if wanted[line] <= present]
 
     return find
 

@@ -54,21 +54,21 @@ class Dependency(msgspec.Struct, frozen=True):
 
 def declared(plan: Plan) -> list[Dependency]:
     """Return the dependencies of `--dependency` and `--http-sink`. Raises InvalidInput."""
-    found = [_declared("--dependency", text) for text in plan.dependencies]
-    found += [_declared("--http-sink", text) for text in plan.http_sinks]
-    names = [each.name for each in found]
+    parsed = [_declared("--dependency", text) for text in plan.dependencies]
+    parsed += [_declared("--http-sink", text) for text in plan.http_sinks]
+    names = [dependency.name for dependency in parsed]
     if twice := [name for name in names if names.count(name) > 1]:
         raise InvalidInput(f"{twice[0]} is named twice by --dependency and --http-sink")
-    return found
+    return parsed
 
 
 def _declared(option: str, text: str) -> Dependency:
-    found = re.fullmatch(r"\$?([A-Za-z_]\w*)(?::([0-9]{1,5}))?", text.strip())
-    if not found or (found[2] and not 0 < int(found[2]) < 1 << 16):
+    match = re.fullmatch(r"\$?([A-Za-z_]\w*)(?::([0-9]{1,5}))?", text.strip())
+    if not match or (match[2] and not 0 < int(match[2]) < 1 << 16):
         # The text is not shown, because it may be an address with a password.
         what = f"{option} takes the name of an environment variable, or NAME:PORT"
         raise InvalidInput(what, "", f"{option} SERVICE_URL, without a $")
-    variable, port = found[1], int(found[2] or 0)
+    variable, port = match[1], int(match[2] or 0)
     if option == "--http-sink":
         return Dependency(f"${variable}", "", port)
     example = f"export {variable}=postgresql://localhost:5432/shop"
@@ -87,7 +87,11 @@ def _declared(option: str, text: str) -> Dependency:
 
 
 def passwords(dependencies: Iterable[Dependency]) -> set[str]:
-    return {one for each in dependencies for one in addresses.passwords(each.address)}
+    return {
+        password
+        for dependency in dependencies
+        for password in addresses.passwords(dependency.address)
+    }
 
 
 class Dependencies(contextlib.ExitStack[None]):
@@ -96,15 +100,19 @@ class Dependencies(contextlib.ExitStack[None]):
     def __init__(self, named: Iterable[Dependency], number: int, registry_url: str) -> None:
         """Start the HTTP sinks of one run. `number` replaces the placeholder {run} in addresses."""
         super().__init__()
-        self._named = {each.name: each for each in named}
-        self.sinks = {name: HttpSink() for name, each in self._named.items() if not each.address}
+        self._named = {dependency.name: dependency for dependency in named}
+        self.sinks = {
+            name: HttpSink() for name, dependency in self._named.items() if not dependency.address
+        }
         for sink in self.sinks.values():
             self.callback(sink.close)
         # A registry with another host is meant for a container, which cannot reach a relay.
         is_local = urllib.parse.urlsplit(registry_url).hostname in _LOCAL
         self._real = {REGISTRY: registry_url} if is_local else {}
-        for name, each in self._named.items():
-            self._real[name] = RUN_NUMBER.sub(str(number), each.address) or self.sinks[name].url
+        for name, dependency in self._named.items():
+            self._real[name] = (
+                RUN_NUMBER.sub(str(number), dependency.address) or self.sinks[name].url
+            )
         self.relays: dict[str, Relay] = {}
         """The relays of the last instance of the program."""
 
@@ -129,7 +137,7 @@ class Dependencies(contextlib.ExitStack[None]):
                     what = f"the relay of {name} cannot listen on port {port}"
                     raise InvalidInput(what, os.strerror(error.errno or 0)) from None
                 self.callback(self.relays[name].close)
-        return {name[1:]: each.address.through(each.port) for name, each in self.relays.items()}
+        return {name[1:]: relay.address.through(relay.port) for name, relay in self.relays.items()}
 
     def check(self) -> None:
         """Raises Unhealthy if a dependency does not work, although no trial has made it fail."""

@@ -75,7 +75,7 @@ def conclusion(report: Report) -> str:
     if report.verdict != "ok":
         return "no verdict: no trial has provoked a failure"
     tried = [trial for trial in report.trials if not trial.reason]
-    unfinished = [each.title for each in tried if not each.is_compared]
+    unfinished = [trial.title for trial in tried if not trial.is_compared]
     parts = []
     if compared := len(tried) - len(unfinished):
         warned = len(names["system-out"]) - len(unfinished)
@@ -102,8 +102,8 @@ def coverage(report: Report) -> Iterator[str]:
     """Yield one line about what the verdict covers, and one about what it does not."""
     if not report.trials:
         return
-    failed = [each.name for each in report.dependencies if each.failed_in]
-    others = {STATE, *(each.name for each in report.dependencies)}
+    failed = [dependency.name for dependency in report.dependencies if dependency.failed_in]
+    others = {STATE, *(dependency.name for dependency in report.dependencies)}
     topics = [output for output in report.outputs if output.name not in others]
     covered = [f"compared {with_and(output.name for output in report.outputs)}"]
     if names := [output.name for output in topics if output.failed_in]:
@@ -114,7 +114,11 @@ def coverage(report: Report) -> Iterator[str]:
         covered.append("ran the command of --break")
     yield f"covered: {'; '.join(covered)}"
     gaps = [f"writes to {output.name} never failed" for output in topics if not output.failed_in]
-    gaps += [f"{each.name} was not tried" for each in report.dependencies if not each.failed_in]
+    gaps += [
+        f"{dependency.name} was not tried"
+        for dependency in report.dependencies
+        if not dependency.failed_in
+    ]
     outputs = {output.name for output in report.outputs}
     if STATE in outputs and not {*failed} - {*outputs, REGISTRY}:
         gaps.append("the database never failed")
@@ -172,8 +176,8 @@ def _explained(trial: TrialReport, finding: Finding) -> Iterator[str]:
 
 def _findings(report: Report) -> list[tuple[TrialReport, Finding]]:
     """Return all findings with their trials, first those that fail the test."""
-    found = [(trial, finding) for trial in report.trials for finding in trial.findings]
-    return sorted(found, key=lambda each: (not each[1].fails, [*Kind].index(each[1].kind)))
+    pairs = [(trial, finding) for trial in report.trials for finding in trial.findings]
+    return sorted(pairs, key=lambda pair: (not pair[1].fails, [*Kind].index(pair[1].kind)))
 
 
 def lines(report: Report, *, is_wide: bool = False) -> Iterator[str]:
@@ -211,13 +215,15 @@ def junit_document(report: Report) -> str:
     verdict."""
     cases = []
     for trial in report.trials:
-        told = [line for finding in trial.findings for line in _explained(trial, finding)]
+        details = [line for finding in trial.findings for line in _explained(trial, finding)]
         standing = _standing(trial)
         title = f"{trial.title}: {trial.about}"
-        cases.append(junit.Case(title, standing, [outcome(trial), *told] if standing else []))
+        cases.append(junit.Case(title, standing, [outcome(trial), *details] if standing else []))
     has_verdict = report.verdict != "incomplete"
-    told = [conclusion(report), *coverage(report), *(() if has_verdict else _learned(report))]
-    cases.append(junit.Case("there is a verdict", "system-out" if has_verdict else "error", told))
+    details = [conclusion(report), *coverage(report), *(() if has_verdict else _learned(report))]
+    cases.append(
+        junit.Case("there is a verdict", "system-out" if has_verdict else "error", details)
+    )
     return junit.suite("test-app", report.seconds, cases)
 
 

@@ -291,11 +291,11 @@ def try_program(plan: Plan, on_progress: Callable[[str], object] = bool) -> Repo
 
 
 def _trial_name(name: str) -> str:
-    if (found := name.strip().lower().replace("_", "-")) not in NAMES:
+    if (normalized := name.strip().lower().replace("_", "-")) not in NAMES:
         near = next(iter(similar_names(name, NAMES)), "hold-one")
         why = f"there are {', '.join(NAMES)}"
         raise InvalidInput(f"there is no trial {name!r}", why, f"--trial {near}").about(name)
-    return found
+    return normalized
 
 
 def _jobs(setup: Setup, observed: Observed | None = None) -> int:
@@ -303,9 +303,13 @@ def _jobs(setup: Setup, observed: Observed | None = None) -> int:
     has needed. With `--jobs`, the user says that dependencies without the placeholder keep nothing
     that `--reset` deletes."""
     plan = setup.plan
-    is_shared = any(each.address and not each.is_per_run for each in setup.dependencies)
+    is_shared = any(
+        dependency.address and not dependency.is_per_run for dependency in setup.dependencies
+    )
     are_apart = setup.has_database_per_run and (plan.jobs or not is_shared)
-    has_fixed_port = plan.cluster.get("port") or any(each.port for each in setup.dependencies)
+    has_fixed_port = plan.cluster.get("port") or any(
+        dependency.port for dependency in setup.dependencies
+    )
     if (plan.reset and not are_apart) or has_fixed_port:
         return 1
     rss_bytes, processor_s = (observed.rss_bytes, observed.processor_s) if observed else (0, 0)

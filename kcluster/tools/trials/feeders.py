@@ -108,7 +108,9 @@ class TopicFeeder:
                     timestamp_ms=at_ms,
                 )  # fmt: skip
                 sent.append(delivery)
-            written = [(each.tp, each.offset) for each in map(producer.wait, sent) if each.tp]
+            written = [
+                (result.tp, result.offset) for result in map(producer.wait, sent) if result.tp
+            ]
         except ApiError as error:
             raise UsageError("the input cannot be written", str(error)) from None
         for tp, offset in written:
@@ -124,12 +126,12 @@ class TopicFeeder:
         self.has_group |= any(tp in self.offsets for member in members for tp in member.partitions)
         self.position = {
             (group.group, tp): min(
-                max(each.committed or -1, self.position.get((group.group, tp), -1)),
+                max(part.committed or -1, self.position.get((group.group, tp), -1)),
                 self._ends.get(tp, sys.maxsize),
             )
             for group in self.groups
-            for each in group.partitions
-            for tp in [TopicPartition(each.topic, each.partition)]
+            for part in group.partitions
+            for tp in [TopicPartition(part.topic, part.partition)]
         }
 
     def why_not_ready(self, clients: dict[int, list[ClientConnection]]) -> str:
@@ -141,16 +143,16 @@ class TopicFeeder:
         stable = [group for group in self.groups if group.state == "Stable"]
         assigned = {tp for group in stable for member in group.members for tp in member.partitions}
         unread = [
-            TopicPartition(topic.name, each.index)
+            TopicPartition(topic.name, part.index)
             for topic in self._cluster.own_admin.topics([*self._partitions])
-            for each in topic.partitions
-            if not any(topic.name in one.reads_from for one in clients.get(each.leader, ()))
+            for part in topic.partitions
+            if not any(topic.name in one.reads_from for one in clients.get(part.leader, ()))
         ]
         # A program that assigns its partitions itself is ready when it fetches them.
         is_self_assigned = not self.has_group and len(unread) < len(self.offsets)
         for tp in () if is_self_assigned else self.offsets:
             if tp not in assigned:
-                others = first_names(sorted({each.topic for each in assigned}), PLACES_NAMED)
+                others = first_names(sorted({other.topic for other in assigned}), PLACES_NAMED)
                 return f"no group reads {tp}" + (others and f"; the program reads {others}")
         return f"{NOT_FETCHED} {unread[0]}" if unread else ""
 
@@ -177,19 +179,19 @@ class TopicFeeder:
         """Whether all input is committed, and so is what the program has written for itself, as to
         a repartition topic or to its own input."""
         inner = [
-            each.lag
+            part.lag
             for group in self.groups
-            for each in group.partitions
-            if each.committed is not None
-            if (each.log_end or 0)
-            > len(self.offsets.get(TopicPartition(each.topic, each.partition), ()))
+            for part in group.partitions
+            if part.committed is not None
+            if (part.log_end or 0)
+            > len(self.offsets.get(TopicPartition(part.topic, part.partition), ()))
         ]
         return self._has_committed(self._ends) and not any(inner)
 
     @property
     def has_read_all(self) -> bool:
         """Whether the program has committed all records, also aborted ones. A marker may follow."""
-        lags = [each.lag for group in self.groups for each in group.partitions]
+        lags = [part.lag for group in self.groups for part in group.partitions]
         return all(lag is None or lag <= 1 for lag in lags)
 
     @property

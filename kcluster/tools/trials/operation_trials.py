@@ -79,14 +79,14 @@ def replace_instance(
     for group, member in old_members:
         with contextlib.suppress(ApiError):  # the member has left
             admin.remove_members(group, [member])
-    for each in admin.describe_transactions():
-        if each.state == "Ongoing" and (each.started_ms or 0) <= begun_ms:
-            admin.fence_producer(each.transactional_id)
+    for transaction in admin.describe_transactions():
+        if transaction.state == "Ongoing" and (transaction.started_ms or 0) <= begun_ms:
+            admin.fence_producer(transaction.transactional_id)
 
 
 def _members(run: Run) -> set[tuple[str, str]]:
     """The group and the id of each member."""
-    return {(group.group, each.member) for group in run.feeder.groups for each in group.members}
+    return {(group.group, member.member) for group in run.feeder.groups for member in group.members}
 
 
 def _is_rebalanced(run: Run) -> bool:

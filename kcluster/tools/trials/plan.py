@@ -135,7 +135,7 @@ class InputFile(msgspec.Struct, frozen=True):
     def is_json(self) -> bool:
         """Whether all values are JSON objects, so that any other value is a malformed one."""
         return all(
-            each.value is None or json_object(each.value) is not None for each in self.records
+            record.value is None or json_object(record.value) is not None for record in self.records
         )
 
 

@@ -102,11 +102,11 @@ class Reference(msgspec.Struct, frozen=True):
     ) -> bool:
         """Whether these results are the expected ones, apart from repetitions."""
         for output in self.outputs:
-            found, wanted = (
-                output.marks(output.expecting(each.get(output.name, [])).results)
-                for each in (results, expected)
+            actual, wanted = (
+                output.marks(output.expecting(source.get(output.name, [])).results)
+                for source in (results, expected)
             )
-            if wanted - found or found.keys() - wanted.keys():
+            if wanted - actual or actual.keys() - wanted.keys():
                 return False
         return True
 
@@ -286,7 +286,7 @@ def _with_history(output: Output, runs: Sequence[Observed]) -> Output:
 
 def _named(name: str, fields: set[str]) -> set[str]:
     """The field that `--ignore` names, or the fields inside it. Raises Unhealthy for none."""
-    if named := {each for each in fields if f"{each}.".startswith((f"{name}.", f"{name}["))}:
+    if named := {field for field in fields if f"{field}.".startswith((f"{name}.", f"{name}["))}:
         return named
     why = f"they have {first_names(sorted(fields), 3 * FIELDS_NAMED)}"
     raise Unhealthy(f"the results have no field {name!r} to ignore", why)

@@ -186,16 +186,18 @@ class Output(msgspec.Struct, frozen=True):
         """Describe two results with the same key by the first fields in which they differ."""
         fields = [*dict.fromkeys([*one.fields, *other.fields])]
         differing = [
-            each
-            for each in fields
-            if each in self.stable and one.fields.get(each) != other.fields.get(each)
+            field
+            for field in fields
+            if field in self.stable and one.fields.get(field) != other.fields.get(field)
         ]
 
         def shown(result: Result) -> str:
-            values = (f"{each}={result.fields.get(each)}" for each in differing[:FIELDS_CONTRASTED])
+            values = (
+                f"{field}={result.fields.get(field)}" for field in differing[:FIELDS_CONTRASTED]
+            )
             return _cut(", ".join(values) or result.value or "null")
 
-        common = (one.fields[each] for each in one.fields if each in self.stable - {*differing})
+        common = (one.fields[field] for field in one.fields if field in self.stable - {*differing})
         name = one.key if one.key is not None else next(common, None)
         return ("" if name is None else f"{_cut(name)}: ") + f"{shown(one)} {word} {shown(other)}"
 
@@ -237,7 +239,7 @@ def learn(
         raise Unhealthy(f"{name} has no last value for each key", why)
     if agree and not by_last_value:
         orders = [whole.sequences(results) for results in references]
-        has_order = has_keys and may_have_order and all(each == orders[0] for each in orders)
+        has_order = has_keys and may_have_order and all(order == orders[0] for order in orders)
         return replace(whole, has_order=has_order)
     counts = sorted({len(results) for results in references})
     reasons = [f"it had {' and '.join(map(str, counts))} results"] if len(counts) > 1 else []
@@ -320,17 +322,21 @@ def _agree(output: Output, runs: Sequence[list[Result]]) -> bool:
 def _varying(runs: Sequence[list[Result]], *, with_keys: bool = False) -> set[str]:
     """The fields that do not have the same values in all runs, in any order."""
     first, *others = (
-        Counter((*item, with_keys and each.key) for each in results for item in each.fields.items())
+        Counter(
+            (*item, with_keys and result.key)
+            for result in results
+            for item in result.fields.items()
+        )
         for results in runs
     )
     return {field for other in others for field, *_ in (first - other) + (other - first)}
 
 
 def _by_key(results: Iterable[Result]) -> dict[str | None, list[Result]]:
-    found: dict[str | None, list[Result]] = {}
+    groups: dict[str | None, list[Result]] = {}
     for result in results:
-        found.setdefault(result.key, []).append(result)
-    return found
+        groups.setdefault(result.key, []).append(result)
+    return groups
 
 
 def _has_keys(results: list[Result]) -> bool:
@@ -445,7 +451,9 @@ def _compare_order(
     """After a refused batch, a right program may write later results first, and then all again. So
     a key is in order if its expected results are among those that it has, in their order."""
     rest = map(output.mark, results)
-    late = next((index for index, each in enumerate(expected) if output.mark(each) not in rest), 0)
+    late = next(
+        (index for index, result in enumerate(expected) if output.mark(result) not in rest), 0
+    )
     if late:
         yield Kind.REORDERED, output.contrast(expected[late], "came before", expected[late - 1])
     elif output.mark(results[-1]) != output.mark(expected[-1]):

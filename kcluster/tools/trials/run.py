@@ -112,14 +112,16 @@ class Setup(msgspec.Struct):
 
     @property
     def has_database_per_run(self) -> bool:
-        return any(each.is_per_run for each in self.dependencies)
+        return any(dependency.is_per_run for dependency in self.dependencies)
 
     @contextlib.contextmanager
     def run_number(self) -> Iterator[int]:
         """Reserve the lowest number from 1 that no other run has, so that few databases are
         enough."""
         with _numbering:
-            number = next(each for each in itertools.count(1) if each not in self.run_numbers)
+            number = next(
+                candidate for candidate in itertools.count(1) if candidate not in self.run_numbers
+            )
             self.run_numbers.add(number)
         try:
             yield number
@@ -308,9 +310,9 @@ class Run:
         for group in admin.groups():
             with contextlib.suppress(ApiError):  # the member has just left
                 admin.remove_members(group.group)
-        for each in admin.transactions():
-            if each.state == "Ongoing":
-                admin.fence_producer(each.transactional_id)
+        for transaction in admin.transactions():
+            if transaction.state == "Ongoing":
+                admin.fence_producer(transaction.transactional_id)
 
     def restart(self) -> None:
         if (code := self.instance.exit_code) is not None:
@@ -391,9 +393,9 @@ class Run:
             self.feeder.refresh()
             topics = [topic for topic in admin.topics() if topic.name not in self.plan.lookups]
             offsets = admin.offsets(
-                TopicPartition(topic.name, each.index)
+                TopicPartition(topic.name, part.index)
                 for topic in topics
-                for each in topic.partitions
+                for part in topic.partitions
             )
         except ApiError:  # a leader is being elected
             self._changed_s = now_s
@@ -410,10 +412,10 @@ class Run:
             self._listed_s = now_s
             producers = self.cluster.producer_connections()  # also those that were closed
             connections = [*itertools.chain(producers.values(), *self.cluster.clients().values())]
-            self._names |= {each.client_id for each in connections}
+            self._names |= {connection.client_id for connection in connections}
             self._names |= {group.protocol for group in self.feeder.groups}
             names = [*self._names, *self.plan.program, self.instances[0].beginning()]
-            self.usages |= {Usage.of(each, names) for each in connections}
+            self.usages |= {Usage.of(connection, names) for connection in connections}
 
     def writers(self, topic: str) -> set[str]:
         """The client ids with which the program has written to a topic."""

@@ -49,9 +49,9 @@ class Schemas:
         content = record.key if is_key else record.value
         with contextlib.suppress(Undecodable):
             if self._values and (
-                found := self._values.decode(content, record.headers, is_key=is_key)
+                decoded := self._values.decode(content, record.headers, is_key=is_key)
             ):
-                content = found.json()
+                content = decoded.json()
         return _text(content)
 
 

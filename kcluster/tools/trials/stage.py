@@ -130,7 +130,9 @@ class Stage(msgspec.Struct):
     @contextlib.contextmanager
     def faults(self, wanted: Iterable[dict[str, Any]]) -> Iterator[list[BegunFault]]:
         with contextlib.ExitStack() as stack:
-            yield [stack.enter_context(self.run.cluster.fault.request(**each)) for each in wanted]
+            yield [
+                stack.enter_context(self.run.cluster.fault.request(**options)) for options in wanted
+            ]
 
     @contextlib.contextmanager
     def at_work(self) -> Iterator[None]:

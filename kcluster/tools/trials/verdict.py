@@ -85,17 +85,30 @@ def compared(setup: Setup, reference: Reference, tried: Tried) -> TrialReport:
         differences = [one for out in reference.outputs for one in _differences(trial, out, tried)]
         differences += filter(None, [tried.stall])
     findings = []
-    for one in differences:
-        is_topic = one.output in reference.topics
-        cause = cause_of(trial, one, tried.usages, is_topic, has_feed=bool(setup.plan.feed))
+    for difference in differences:
+        is_topic = difference.output in reference.topics
+        cause = cause_of(trial, difference, tried.usages, is_topic, has_feed=bool(setup.plan.feed))
         if cause in (causes.REPLAY, causes.OUTSIDE) and tried.had_confirmed_all:
             cause = causes.WRITTEN_AGAIN
         # Input that is processed again gives a result of its own no other values.
-        if trial.routes and one.kind is Kind.WRONG_TOTALS and one.output not in reference.covering:
+        if (
+            trial.routes
+            and difference.kind is Kind.WRONG_TOTALS
+            and difference.output not in reference.covering
+        ):
             cause = causes.FALLBACK
         explained = causes.explain(cause, tried.usages, reference.first.is_share_group)
-        fails = setup.plan.fails_at(one.kind)
-        findings.append(Finding(one.kind, fails, one.output, one.count, one.examples, *explained))
+        fails = setup.plan.fails_at(difference.kind)
+        findings.append(
+            Finding(
+                difference.kind,
+                fails,
+                difference.output,
+                difference.count,
+                difference.examples,
+                *explained,
+            )
+        )
     report = replace(report, outcome="differs" if findings else "same", findings=findings)
     return _with_unknown_letters(setup, reference, tried, report)
 
@@ -185,10 +198,14 @@ def described(report: Report, setup: Setup, reference: Reference) -> Report:
 def judged(report: Report, setup: Setup, reference: Reference, tried: list[Tried]) -> Report:
     """Return the report with the outcome of each trial and the overall verdict."""
     runs: dict[str, list[TrialReport]] = {}
-    for one in tried:
+    for result in tried:
         # The single record may be one that needs no request.
-        if not (one.trial.routes and one.trial.is_single and one.report.outcome == "not-provoked"):
-            runs.setdefault(one.report.title, []).append(compared(setup, reference, one))
+        if not (
+            result.trial.routes
+            and result.trial.is_single
+            and result.report.outcome == "not-provoked"
+        ):
+            runs.setdefault(result.report.title, []).append(compared(setup, reference, result))
     rows = {one.report.title: one.trial for one in tried}
     trials = [*map(_merged, runs.values())]
     findings = [finding for trial in trials for finding in trial.findings]

@@ -128,8 +128,8 @@ def _look_up(
             arguments += ["--topic", f"{only.topic}:{only.partition}"]
 
         def act(admin: Admin) -> None:
-            for found in admin.describe_groups([group.name], with_offsets=False):
-                refuse_active(found, "")
+            for description in admin.describe_groups([group.name], with_offsets=False):
+                refuse_active(description, "")
             admin.commit(group.name, changed, share=group.is_shared)
 
         action = client_action(

@@ -202,7 +202,7 @@ class Course:
 
     @property
     def read_per_s(self) -> float | None:
-        return _rate([(each.at_ms, each.read) for each in self.samples])
+        return _rate([(sample.at_ms, sample.read) for sample in self.samples])
 
     @property
     def written_per_s(self) -> float | None:
@@ -213,10 +213,12 @@ class Course:
     def read_of(self, *partitions: TopicPartition) -> float | None:
         """Return the rate at which the group reads these partitions together, in records a second.
         A member often reads one after the other, so the sum of their rates would be too high."""
-        samples = [each for each in self.samples if any(tp in each.committed for tp in partitions)]
+        samples = [
+            sample for sample in self.samples if any(tp in sample.committed for tp in partitions)
+        ]
         steps = (now.read_since(before, partitions) for before, now in itertools.pairwise(samples))
         totals = itertools.accumulate(steps, initial=0)
-        return _rate([(each.at_ms, read) for each, read in zip(samples, totals, strict=False)])
+        return _rate([(sample.at_ms, read) for sample, read in zip(samples, totals, strict=False)])
 
     def is_stuck(self, tp: TopicPartition) -> bool:
         """Whether nobody reads this partition although it has unread records."""
@@ -237,7 +239,7 @@ class Course:
         half = len(self.samples) // 2
         if not half:
             return 0.0
-        points = [(each.written - each.read, each.at_ms) for each in self.samples]
+        points = [(sample.written - sample.read, sample.at_ms) for sample in self.samples]
         (first, first_ms), (last, last_ms) = min(points[:half]), min(points[half:])
         return 1000 * (last - first) / max(1, last_ms - first_ms)
 
@@ -255,7 +257,7 @@ class Course:
         if self.lag == 0:
             return True
         half = list(self.samples)[len(self.samples) // 2 :]
-        lowest = min((each.lag for each in half), default=0)
+        lowest = min((sample.lag for sample in half), default=0)
         return lowest <= KEEPS_UP_S * (self.written_per_s or 0) and bool(self.read_per_s)
 
     def outlook(self) -> Outlook:

@@ -69,15 +69,17 @@ class StartedMembers:
 
     def of(self, group: str) -> list[StartedMember]:
         """Return the running members of this group, the newest last."""
-        return [each for each in self._running() if each.group == group]
+        return [member for member in self._running() if member.group == group]
 
     def find(self, member: GroupMember) -> StartedMember | None:
-        return next((each for each in self._running() if each.client_id == member.client_id), None)
+        return next(
+            (started for started in self._running() if started.client_id == member.client_id), None
+        )
 
     def end(self) -> None:
-        for each in self._members:
-            each.end()
+        for member in self._members:
+            member.end()
 
     def _running(self) -> list[StartedMember]:
-        self._members = [each for each in self._members if each.is_running]
+        self._members = [member for member in self._members if member.is_running]
         return self._members

@@ -34,9 +34,9 @@ def history_rows(history: GroupHistory, width: int) -> list[Line]:
     """Return the lines that show a group's rebalances with their details, the newest first. Before
     them come the records that a share group has not accepted."""
     newest = history.entries[-ENTRIES_MAX:]
-    said = [TextLine(*line) for line in returned_lines(history.returned)]
-    said += [line for entry in reversed(newest) for line in lines_of(entry)]
-    rows = [row for line in said for row in _rows(line, width)]
+    lines = [TextLine(*line) for line in returned_lines(history.returned)]
+    lines += [line for entry in reversed(newest) for line in lines_of(entry)]
+    rows = [row for line in lines for row in _rows(line, width)]
     note = ""
     if earlier := len(history.entries) - len(newest):
         command = typed(f"kcluster why {quoted(f'group:{history.group}')}")
@@ -51,11 +51,13 @@ def history_rows(history: GroupHistory, width: int) -> list[Line]:
 def event_rows(events: Sequence[ClusterEvent], width: int) -> list[Line]:
     """Return the lines that show events with their times, the newest first."""
     newest = reversed(events[-ENTRIES_MAX:])
-    return [row for each in newest for row in _rows(TextLine(each.at_ms, "head", each.text), width)]
+    return [
+        row for event in newest for row in _rows(TextLine(event.at_ms, "head", event.text), width)
+    ]
 
 
-def _rows(said: TextLine, width: int) -> list[Line]:
-    at = f" {'' if said.at_ms is None else clock(said.at_ms):12}  "
-    indent = "" if said.kind == "head" else "  "
-    texts = wrapped(clean(said.text), width - len(at) - len(indent))
-    return labelled((at, "dim"), (indent + text for text in texts), STYLES[said.kind])
+def _rows(line: TextLine, width: int) -> list[Line]:
+    at = f" {'' if line.at_ms is None else clock(line.at_ms):12}  "
+    indent = "" if line.kind == "head" else "  "
+    texts = wrapped(clean(line.text), width - len(at) - len(indent))
+    return labelled((at, "dim"), (indent + text for text in texts), STYLES[line.kind])

@@ -63,12 +63,12 @@ def state(group: WatchedGroup) -> tuple[str, str]:
 def graph(course: Course, width: int, symbols: Symbols, height: int = 1) -> list[Line]:
     """Draw the lag of the last minutes as bars of this height, the newest on the right."""
     cells = course.cells(width)
-    highest = max(LOW, *(each or 0 for each in cells)) if cells else LOW
+    highest = max(LOW, *(lag or 0 for lag in cells)) if cells else LOW
     style = "warn" if course.is_growing else "graph"
     lines: list[Line] = []
     for above in reversed(range(height)):
         # The share of this line that each bar fills. The lowest line always shows something.
-        shares = [None if each is None else each / highest * height - above for each in cells]
+        shares = [None if lag is None else lag / highest * height - above for lag in cells]
         bars = "".join(
             " " if share is None or (above and share <= 0) else block(symbols.blocks, min(1, share))
             for share in shares
@@ -197,7 +197,7 @@ def _shared(group: WatchedGroup, partitions: Sequence[TopicPartition]) -> list[G
         rows += [GroupRow(None, tp), *(GroupRow(None, tp, (), r) for r in ranges[:RANGES_MAX])]
         if len(ranges) > RANGES_MAX:
             rows.append(GroupRow(None, tp, more=len(ranges) - RANGES_MAX))
-    return rows + [GroupRow(each, partitions=each.partitions) for each in group.members]
+    return rows + [GroupRow(member, partitions=member.partitions) for member in group.members]
 
 
 def longest_name(group: WatchedGroup) -> int:
@@ -263,18 +263,18 @@ def line(
 def _member_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
     """Draw the row of a member. `wide` is the width of the name column; long details also use the
     space that the name leaves free."""
-    course, member, own = group.course, row.member, row.partitions
+    course, member, partitions = group.course, row.member, row.partitions
     who, style = ("no member", "warn") if member is None else (name(member), "title")
     host = f"  {clean(member.host)}" if member is not None and member.host else ""
     works = member is None or not is_idle(member)
-    facts = f"  {counted(len(own), 'partition')}{host}" if works else f"  idle{host}"
+    facts = f"  {counted(len(partitions), 'partition')}{host}" if works else f"  idle{host}"
     taken = max(0, min(width_of(facts) - 2 * OFFSET, wide - width_of(who)))
     text = Row().add(left(who, wide - taken), style)
     text.add(left(facts, 2 * OFFSET + taken), "" if works else "warn")
-    lags = [lag for tp in own if (lag := course.lag_of(tp)) is not None]
+    lags = [lag for tp in partitions if (lag := course.lag_of(tp)) is not None]
     lag = sum(lags) if lags else None
     text.add(right(figures.count(lag), LAG), "warn" if lag else "")
-    text.add(right(rate(course.read_of(*own) if own else 0), RATE))
+    text.add(right(rate(course.read_of(*partitions) if partitions else 0), RATE))
     return text.line()
 
 
@@ -294,8 +294,8 @@ def _shared_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
     if (member := row.member) is not None:
         facts = counted(len(row.partitions), "partition")
         if group.in_flight:
-            ranges = (each for state in group.in_flight.values() for each in state.ranges)
-            held = shares.count(each for each in ranges if each.member_id == member.member)
+            ranges = (span for state in group.in_flight.values() for span in state.ranges)
+            held = shares.count(span for span in ranges if span.member_id == member.member)
             facts += f", holds {counted(held, 'record')}"
         text = Row().add(left(name(member), wide), "title")
         return text.add(f"  {facts}  {clean(member.host)}").line()

@@ -82,21 +82,25 @@ class GroupFeed:
         admin = self.connections.admin()
         is_first, self._last_admin = admin is not self._last_admin, admin
         is_whole = time.monotonic() >= self._whole_at
-        known = {each.group for each in self._listed}
+        known = {listing.group for listing in self._listed}
         listed = None
         if is_whole or time.monotonic() >= self._list_at:
             listed = self._listed = admin.groups()
             self._list_at = time.monotonic() + LIST_S_MAX
-        wanted = [each for each in self._listed if each.group in shown or each.group not in known]
+        wanted = [
+            listing
+            for listing in self._listed
+            if listing.group in shown or listing.group not in known
+        ]
         asked = self._listed if is_whole else wanted
         committed = admin.do(ops.committed_by_listed(asked))
-        shared = [each for each in asked if each.type == results.SHARE]
+        shared = [listing for listing in asked if listing.type == results.SHARE]
         unfinished = {}
-        for name, own in (admin.do(ops.starts_by_listed(shared)) if shared else {}).items():
-            committed[name] = {tp: at for tp, (at, _) in own.items() if at is not None}
-            unfinished[name] = {tp: lag for tp, (_, lag) in own.items() if lag is not None}
+        for name, starts in (admin.do(ops.starts_by_listed(shared)) if shared else {}).items():
+            committed[name] = {tp: at for tp, (at, _) in starts.items() if at is not None}
+            unfinished[name] = {tp: lag for tp, (_, lag) in starts.items() if lag is not None}
         described = admin.do(ops.describe_listed(wanted))
-        in_flight = self._in_flight([each.group for each in shared if each.group in shown])
+        in_flight = self._in_flight([listing.group for listing in shared if listing.group in shown])
         now_s, used_s = time.monotonic(), time.thread_time() - began_s
         if is_whole and not is_first:  # The first call also connects to the brokers.
             self._whole_at = now_s + max(min(used_s / SHARE, LIST_S_MAX), used_s / WHOLE_SHARE)
@@ -109,8 +113,8 @@ class GroupFeed:
             return {}
         from kcluster.observe.shares import in_flight  # noqa: PLC0415 - few have share groups
 
-        found = in_flight(*self.connections.processes(), names[0] if len(names) == 1 else None)
-        return {name: found.get(name, {}) for name in names}
+        by_group = in_flight(*self.connections.processes(), names[0] if len(names) == 1 else None)
+        return {name: by_group.get(name, {}) for name in names}
 
 
 @dataclass(slots=True)
@@ -191,23 +195,24 @@ class GroupWatch:
         self.looks += 1
         self._worst_first = None
         self.partitions = {
-            TopicPartition(each.topic, each.partition): each
-            for each in (snapshot.partitions if snapshot is not None else ())
+            TopicPartition(status.topic, status.partition): status
+            for status in (snapshot.partitions if snapshot is not None else ())
         }
         if found.listed is not None:
             self.is_known = True
             before = self.groups
             self.groups = {
-                each.group: before.get(each.group) or WatchedGroup(each) for each in found.listed
+                listing.group: before.get(listing.group) or WatchedGroup(listing)
+                for listing in found.listed
             }
-            for each in found.listed:
-                self.groups[each.group].listing = each
-                self.groups[each.group].state = each.state
+            for listing in found.listed:
+                self.groups[listing.group].listing = listing
+                self.groups[listing.group].state = listing.state
         for group in found.described:
             if (watched := self.groups.get(group.group)) is not None:
                 watched.describe(group)
                 watched.in_flight = found.in_flight.get(group.group, {})
-        read = {tp for each in found.committed.values() for tp in each}
+        read = {tp for offsets in found.committed.values() for tp in offsets}
         logs = {tp: log for tp in read if (log := self._leader(tp)) is not None}
         ends = {tp: at for tp, log in logs.items() if (at := log.high_watermark) is not None}
         starts = {tp: log.log_start for tp, log in logs.items() if log.log_start}

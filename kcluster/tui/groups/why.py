@@ -56,7 +56,9 @@ def _rebalance(group: WatchedGroup, watch: GroupWatch) -> str | None:
     lasts_ms = watch.now_ms - since_ms
     if lasts_ms < LONG_REBALANCE_MS:
         return "it rebalances: its partitions are being assigned anew"
-    whose = [each for each in group.members if each.epoch is not None and not each.is_reconciled]
+    whose = [
+        member for member in group.members if member.epoch is not None and not member.is_reconciled
+    ]
     if whose:
         cause = f"{name(whose[0])} has not given up or taken over its partitions yet"
     else:
@@ -150,9 +152,9 @@ def _speed(group: WatchedGroup) -> str:
     rates = f"it reads {per_s(read)}, and producers write {per_s(written)}"
     if not course.is_growing:
         return rates
-    working = sum(1 for each in group.members if each.partitions)
-    partitions = sum(len(each.partitions) for each in group.members)
-    tasks = sum(len(each.tasks.active) for each in group.members if each.tasks)
+    working = sum(1 for member in group.members if member.partitions)
+    partitions = sum(len(member.partitions) for member in group.members)
+    tasks = sum(len(member.tasks.active) for member in group.members if member.tasks)
     # A task reads a partition of several topics, and cannot be split.
     count, unit = (tasks, "task") if tasks else (partitions, "partition")
     if group.is_shared:
@@ -180,10 +182,10 @@ def is_idle(member: GroupMember) -> bool:
 def idle(group: WatchedGroup) -> str:
     """Say why some members have no partitions. Return "" if all have some."""
     members = group.members
-    without = sum(1 for each in members if is_idle(each))
+    without = sum(1 for member in members if is_idle(member))
     if not without or group.rebalances_since_ms is not None or group.state == NOT_READY:
         return ""
-    assigned = sum(len(each.partitions) for each in members)
+    assigned = sum(len(member.partitions) for member in members)
     verb = "has" if without == 1 else "have"
     if members[0].tasks is not None:
         return f"{without} of {len(members)} members {verb} no task"
@@ -203,10 +205,10 @@ def name(member: GroupMember) -> str:
 
 def names(partitions: Iterable[TopicPartition]) -> str:
     """Format partitions as "orders-0", "orders-0 and orders-1" or "orders-0 and 3 more"."""
-    found = list(partitions)
-    if len(found) <= 2:
-        return " and ".join(map(str, found))
-    return f"{found[0]} and {len(found) - 1} more"
+    listed = list(partitions)
+    if len(listed) <= 2:
+        return " and ".join(map(str, listed))
+    return f"{listed[0]} and {len(listed) - 1} more"
 
 
 def per_s(rate: float) -> str:

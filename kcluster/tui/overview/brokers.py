@@ -231,7 +231,7 @@ def _external_table(view: View, snapshot: ClusterSnapshot, width: int, height: i
     def column(name: str, texts: Iterable[str], *, is_number: bool = True) -> _Column:
         return _Column(name, [(text, "") for text in texts], is_number)
 
-    states = [_seen_state(each.id, each, snapshot, symbols) for each in brokers]
+    states = [_seen_state(b.id, b, snapshot, symbols) for b in brokers]
     addresses = (clean(address_text(b.host, b.port)) if b.host else figures.NONE for b in brokers)
     columns = [
         _Column("STATE", [(f"{mark} {text}", style) for mark, text, style in states], False),
@@ -244,30 +244,30 @@ def _external_table(view: View, snapshot: ClusterSnapshot, width: int, height: i
         column("REPLICAS", (str(b.replicas) for b in brokers)),
         _Column("LAG", [(figures.count(b.max_lag), "warn" if b.max_lag else "") for b in brokers]),
     ]
-    columns = [each for each in columns if any(text != figures.NONE for text, _ in each.cells)]
-    digits = max([2, *(len(str(each.id)) for each in brokers)])
+    columns = [col for col in columns if any(text != figures.NONE for text, _ in col.cells)]
+    digits = max([2, *(len(str(b.id)) for b in brokers)])
     room = width - digits - 4
     for name in ("REPLICAS", "DISK", "RACK", "ADDRESS"):
-        if sum(each.width for each in columns) > room:
-            columns = [each for each in columns if each.name != name]
-    widths = [each.width for each in columns]
+        if sum(col.width for col in columns) > room:
+            columns = [col for col in columns if col.name != name]
+    widths = [col.width for col in columns]
     graph = min(GRAPH_MAX, room - sum(widths) - 2)
     head = Row().add(f" {'ID':<{digits}}")
     shown = _shown_in_table(view, height - 3)
-    rows = {each.id: Row() for each in shown}
+    rows = {broker.id: Row() for broker in shown}
     for id, row in rows.items():
         row.add(symbols.cursor if id == view.selected else " ", "focus")
         row.add(f"{id:<{digits}}", "title" if id == view.selected else "")
-    for each, wide in zip(columns, widths, strict=True):
-        has_graph = each.name == "REC/S" and graph >= GRAPH_MIN
-        head.add(" " * (graph + 2) * has_graph + each.fitted(each.name, wide))
-        for broker, (text, style) in zip(brokers, each.cells, strict=True):
+    for col, wide in zip(columns, widths, strict=True):
+        has_graph = col.name == "REC/S" and graph >= GRAPH_MIN
+        head.add(" " * (graph + 2) * has_graph + col.fitted(col.name, wide))
+        for broker, (text, style) in zip(brokers, col.cells, strict=True):
             if (own := rows.get(broker.id)) is None:
                 continue
             if has_graph:
                 traffic = view.traffic[broker.id]
                 own.add("  ").extend(spark(list(traffic.records_in), traffic, graph, symbols))
-            own.add(each.fitted(text, wide), style)
+            own.add(col.fitted(text, wide), style)
     hidden = len(brokers) - len(shown)
     lines = [head.line(base="dim"), *(row.line() for row in rows.values())]
     return box("brokers", lines, width, height, symbols, hint=f"n N: {hidden} more" * (hidden > 0))
@@ -283,7 +283,7 @@ def _shown_in_table(view: View, room: int) -> Sequence[BrokerStatus]:
 
 def table_row_at(view: View, height: int, y: int, *, with_coordinator: bool) -> int | None:
     """Return the id of the process in line `y` of the table, or None if there is none."""
-    ids = [each.id for each in _shown_in_table(view, height - 3 - with_coordinator)]
+    ids = [broker.id for broker in _shown_in_table(view, height - 3 - with_coordinator)]
     ids = [COORDINATOR, *ids] if with_coordinator else ids
     return ids[y - 2] if 0 <= y - 2 < len(ids) else None
 
@@ -295,12 +295,12 @@ def card_at(view: View, width: int, x: int) -> int:
 
 
 def _coordinator_row(view: View, snapshot: ClusterSnapshot) -> Line:
-    own = snapshot.coordinator
-    row = _row_head(view, COORDINATOR, view.coordinator_key, own)
+    status = snapshot.coordinator
+    row = _row_head(view, COORDINATOR, view.coordinator_key, status)
     row.add(right(percent(view.traffic.get(COORDINATOR)), 5))
-    row.add(right(figures.size(own.rss) if own.pid else "-", 6)).add("  coordinator", "dim")
-    if own.metadata_offset is not None:
-        row.add(f", metadata offset {own.metadata_offset}", "dim")
+    row.add(right(figures.size(status.rss) if status.pid else "-", 6)).add("  coordinator", "dim")
+    if status.metadata_offset is not None:
+        row.add(f", metadata offset {status.metadata_offset}", "dim")
     return row.line()
 
 

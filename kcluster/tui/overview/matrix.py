@@ -118,7 +118,7 @@ def _columns(
     room = inner - 2 - HIGH_WATERMARK
     # The cells get the largest form that fits beside short names. Long names get the rest.
     forms = (FULL, WITHOUT_SIZE + 2, WITHOUT_SIZE, WITHOUT_BAR)
-    form = next((each for each in forms if len(ids) * each <= room - NAME_MIN), LETTER)
+    form = next((size for size in forms if len(ids) * size <= room - NAME_MIN), LETTER)
     name = max(NAME_MIN, min(longest, room - len(ids) * form))
     cell = (room - name) // max(1, len(ids))
     shown = len(ids)
@@ -165,13 +165,13 @@ def _external_rows(
     Sizes and lags have columns if any is known and there is room. `longest` is the width that
     the names need."""
     known = view.brokers
-    digits = max((len(str(each.id)) for each in known), default=1)
-    count = max((len(each.replicas) for each in rows), default=1)
+    digits = max((len(str(broker.id)) for broker in known), default=1)
+    count = max((len(status.replicas) for status in rows), default=1)
     room = inner - 2 - HIGH_WATERMARK - RATE
     bare = max(digits + 4, -(-len("  REPLICAS") // max(1, count)))
     spare = (room - max(NAME_MIN, min(longest, inner // 3))) // max(1, count) - bare
-    lag = LAG * (spare >= LAG and any(each.max_lag is not None for each in known))
-    has_sizes = any(each.size is not None for each in known)
+    lag = LAG * (spare >= LAG and any(broker.max_lag is not None for broker in known))
+    has_sizes = any(broker.size is not None for broker in known)
     size = SIZE * (has_sizes and spare >= lag + SIZE)
     total = SIZE * (has_sizes and not size and inner >= WITH_SIZE)
     cell = bare + lag + size

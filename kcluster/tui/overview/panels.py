@@ -88,7 +88,7 @@ def _bytes_and_uptime(view: View, snapshot: ClusterSnapshot, *, is_wide: bool) -
 def _records_and_interval(view: View, external: ExternalStatus, width: int) -> Row:
     """Draw how often an external cluster is polled, preceded by its record rate if both fit."""
     every = f"every {round(external.every_ms / 1000, 1):g}s "
-    total = _total(each.records_per_s for each in view.traffic.values())
+    total = _total(traffic.records_per_s for traffic in view.traffic.values())
     rate = "" if total is None else f"in {figures.records_rate(total)} rec/s  "
     texts = (f"{rate}looks {every}", f"looks {every}")
     return Row().add(next((text for text in texts if len(text) <= width), every))
@@ -139,15 +139,17 @@ def coordinator(view: View, width: int) -> Line:
 
 def _coordinator(view: View, snapshot: ClusterSnapshot) -> tuple[Row, list[str]]:
     """The state of the coordinator, and its figures."""
-    own = snapshot.coordinator
-    symbol, state, style = state_of(own, snapshot.at_ms, view.symbols)
+    status = snapshot.coordinator
+    symbol, state, style = state_of(status, snapshot.at_ms, view.symbols)
     is_selected = view.selected == COORDINATOR
     row = Row().add(view.symbols.cursor if is_selected else " ", "focus")
     row.add(f"{view.coordinator_key} coordinator ", "title" if is_selected else "")
-    details = [f"metadata offset {own.metadata_offset if own.metadata_offset is not None else '?'}"]
-    if own.pid:
+    details = [
+        f"metadata offset {status.metadata_offset if status.metadata_offset is not None else '?'}"
+    ]
+    if status.pid:
         cpu = percent(view.traffic.get(COORDINATOR))
-        details[:0] = [f"pid {own.pid}", f"cpu {cpu}", f"rss {figures.size(own.rss)}"]
+        details[:0] = [f"pid {status.pid}", f"cpu {cpu}", f"rss {figures.size(status.rss)}"]
     return row.add(f"{symbol} {state}", style), details
 
 
@@ -165,8 +167,8 @@ def unknown(view: View, width: int, height: int) -> list[Line]:
     texts, lines = unknown_texts(view), []
     for place in range(height):
         row = Row().add(" " * 11 if place else " not known ", "warn")
-        own = texts[place:] if place == height - 1 else [texts[place]]
-        lines.append(row.add(_joined(own, width - row.width), "dim").line(width))
+        parts = texts[place:] if place == height - 1 else [texts[place]]
+        lines.append(row.add(_joined(parts, width - row.width), "dim").line(width))
     return lines
 
 

@@ -40,7 +40,7 @@ class PartitionRows:
         is_new = order_of != self._order_of
         if is_new:
             order = _ORDERS[self.order]
-            chosen = [at for at, each in enumerate(partitions) if self._matches(each)]
+            chosen = [at for at, status in enumerate(partitions) if self._matches(status)]
             self._order = sorted(chosen, key=lambda at: order(partitions[at]))
             self._order_of = order_of
         if is_new or partitions is not self._rows_of:

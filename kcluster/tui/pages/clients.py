@@ -85,8 +85,8 @@ def _widths(clients: Sequence[ClientRow], room: int) -> list[int]:
     DISPENSABLE ones are left out, and then the widest are shortened. The first of `clients` is the
     head."""
     columns = list(zip(*clients, strict=True))
-    widths = [min(room, 2 + max(width_of(clean(text)) for text in each)) for each in columns]
-    if len(clients) > 1 and not any(each.settings or each.topics for each in clients[1:]):
+    widths = [min(room, 2 + max(width_of(clean(text)) for text in column)) for column in columns]
+    if len(clients) > 1 and not any(row.settings or row.topics for row in clients[1:]):
         widths[-2:] = 0, 0
     widths[-1] = min(widths[-1], max(TOPICS, room - sum(widths[:-1])))
     for field in DISPENSABLE:

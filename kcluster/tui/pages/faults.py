@@ -105,10 +105,10 @@ class OutageEvents(Events):
         return sorted(self._outage.events, key=lambda event: event.monotonic_ns)
 
     def foot(self, width: int, height: int) -> list[Line]:
-        found = list(facts(self._outage))
+        texts = list(facts(self._outage))
         if self._outage.more:
-            found.append(f"{self._outage.more:,} further events are not listed")
-        return _facts_box(self.view, "what followed", found, width, height)
+            texts.append(f"{self._outage.more:,} further events are not listed")
+        return _facts_box(self.view, "what followed", texts, width, height)
 
 
 def _facts_box(view: View, title: str, texts: Sequence[str], width: int, height: int) -> list[Line]:

@@ -70,7 +70,7 @@ class RebalanceRows:
         history = self._history
         if history is None:
             events = self._view.recent_events if self._view.is_external else ()
-            return event_rows([each for each in events if is_about(each, self.group)], width)
+            return event_rows([event for event in events if is_about(event, self.group)], width)
         if self._made is None or self._made[0] is not history or self._made[1] != width:
             self._made = history, width, history_rows(history, width)
         return self._made[2]
@@ -119,9 +119,9 @@ class GroupPage(ListPage[R]):
         raise NotImplementedError
 
     def fetch(self) -> FetchedGroups:
-        found = self._feed.fetch(self._described)
+        fetched = self._feed.fetch(self._described)
         self.every_s = self._feed.every_s
-        return found
+        return fetched
 
     def fetched(self, found: FetchedGroups) -> None:
         if not self.view.is_frozen:

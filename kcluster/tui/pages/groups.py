@@ -81,9 +81,9 @@ class Groups(GroupPage[WatchedGroup]):
             )
         else:
             self.nothing = "asking the brokers"
-        self._longest = max((width_of(clean(each)) for each in self.watch.groups), default=0)
+        self._longest = max((width_of(clean(name)) for name in self.watch.groups), default=0)
         lines = super().draw(width, height)
-        self._described = frozenset(each.name for each in self.visible_rows())
+        self._described = frozenset(group.name for group in self.visible_rows())
         return lines
 
     def _widths(self, width: int) -> tuple[int, int, int]:

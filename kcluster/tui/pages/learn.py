@@ -136,7 +136,7 @@ class Learn(ListPage[CheckedLesson]):
         return [*lines, *[fit(EMPTY, width)] * 2][: min(2, room)]
 
     def _shown(self, count: int) -> str:
-        done = sum(each.name in self.course.progress.done for each in self.course.lessons)
+        done = sum(lesson.name in self.course.progress.done for lesson in self.course.lessons)
         is_all = count == len(self.course.lessons) <= self.room
         return f"{done} of {count} done" if is_all else f"{super()._shown(count)}, {done} done"
 
@@ -276,14 +276,14 @@ class Learn(ListPage[CheckedLesson]):
         if time.monotonic() - self._noticed_s < READ_S:
             self.view.show_note("the step before is done; x runs the next one in a moment")
             return
-        shown = [commands.shown(each) for each in self.course.commands()]
+        shown = [commands.shown(line) for line in self.course.commands()]
         if problem := self.course.start(commands.run, time.monotonic_ns()):
             self.view.show_note(problem)
             return
         self._started, running = shown, commands.running
-        self._printed = [each for each in self._printed if each[1].command in running]
-        for each in shown:
-            self.view.add_event(command(self.view.next_seq(), each))
+        self._printed = [entry for entry in self._printed if entry[1].command in running]
+        for line in shown:
+            self.view.add_event(command(self.view.next_seq(), line))
 
     # --- the open lesson ------------------------------------------------------------------
 
@@ -293,7 +293,7 @@ class Learn(ListPage[CheckedLesson]):
         self._printed.clear()
         self._preparing_notes.clear()
         commands = Commands(self.view.name)
-        self._earlier = [each for each in (*self._earlier, before) if each and each.is_busy]
+        self._earlier = [other for other in (*self._earlier, before) if other and other.is_busy]
         self._commands = commands
         self._preparing = self.course.begin(name)
         if "start-broker --all" in self._preparing:
@@ -319,16 +319,16 @@ class Learn(ListPage[CheckedLesson]):
     def follow(self, update: Update) -> None:
         """Advance the open lesson by what has happened since the last update, whichever page is
         shown."""
-        found = []
+        noticed = []
         for news in self._commands.news() if self._commands is not None else ():
             if isinstance(news, Printed):
                 self._show_line(news)
             elif news.exit_code and news.command in self._preparing and self.course.open:
                 self._show_not_ready(news)
-            found.append(self.course.happened(news, time.monotonic_ns()))
+            noticed.append(self.course.happened(news, time.monotonic_ns()))
         self._take_keys()
-        found.append(self.course.update(update.snapshot, update.events, time.monotonic_ns()))
-        self._show(found)
+        noticed.append(self.course.update(update.snapshot, update.events, time.monotonic_ns()))
+        self._show(noticed)
         if self.course.needs_groups and time.monotonic() > self._groups_due_s:
             self._groups_due_s = time.monotonic() + GROUPS_MS / 1000
             self.host.work(self._describe_groups, self._take_groups)
@@ -352,8 +352,8 @@ class Learn(ListPage[CheckedLesson]):
         new = list(takewhile(lambda done: done is not self._done, reversed(self.view.done)))
         now_ns = time.monotonic_ns()
         self._show([
-            self.course.happened(Did(each.action, each.page, each.about), now_ns)
-            for each in reversed(new)
+            self.course.happened(Did(press.action, press.page, press.about), now_ns)
+            for press in reversed(new)
         ])  # fmt: skip
         self._done = new[0] if new else self._done
 
@@ -410,7 +410,7 @@ class Learn(ListPage[CheckedLesson]):
         else:
             commands, shown = self._commands, self._started
             if commands is not None and not lesson.started:
-                shown = [commands.shown(each) for each in self.course.commands()]
+                shown = [commands.shown(line) for line in self.course.commands()]
             lines = step_lines(
                 self.course, shown, inner, symbols,
                 is_ready=commands is not None and commands.is_ready,
@@ -435,9 +435,9 @@ class Learn(ListPage[CheckedLesson]):
         rows = cluster_lines(self.course, width - 2)
         if not rows or len(rows) + 2 > room:
             return []
-        found = box("the cluster", rows, width, len(rows) + 2, self.view.symbols)
-        spare = room - len(found) - OUTPUT_LINES
-        return found + (
+        panel = box("the cluster", rows, width, len(rows) + 2, self.view.symbols)
+        spare = room - len(panel) - OUTPUT_LINES
+        return panel + (
             event_panel(self.view, width, spare, is_active=False) if spare >= EVENTS_MIN else []
         )
 
@@ -445,9 +445,9 @@ class Learn(ListPage[CheckedLesson]):
         """Add the last lines that commands have printed, up to `height` lines in all. Those of the
         step at `place` are shown below its command, and those of earlier steps above the text."""
         room = height - len(lines)
-        earlier = [(step, each.line) for step, each in self._printed if step < place]
-        own = [each.line for step, each in self._printed if step == place]
-        below = output_lines(own, width, room // 2 if earlier else room)
+        earlier = [(step, out.line) for step, out in self._printed if step < place]
+        current = [out.line for step, out in self._printed if step == place]
+        below = output_lines(current, width, room // 2 if earlier else room)
         above = earlier_lines(earlier, width, room - len(below))
         gap = [EMPTY] if above and len(above) + len(below) < room else []
         return [*above, *gap, *lines, *below]

@@ -64,25 +64,25 @@ class Log(ScrollPage):
 def in_words(line: str) -> str:
     """Return a line of a log file with its trace as a sentence, as `kcluster events` has it. A
     trace that is no event gets its name and fields in words. Other lines stay as they are."""
-    if not (found := _TRACE.fullmatch(line)) or not hasattr(traces, found[3]):
+    if not (match := _TRACE.fullmatch(line)) or not hasattr(traces, match[3]):
         return line
     try:
-        call = ast.parse(found[2], mode="eval").body
+        call = ast.parse(match[2], mode="eval").body
         fields = {str(field.arg): ast.literal_eval(field.value) for field in call.keywords}  # type: ignore[attr-defined]
     except (SyntaxError, ValueError, TypeError, AttributeError, RecursionError):
         return line
     described = None
     with contextlib.suppress(TypeError):  # An earlier release has written other fields.
-        described = describe(getattr(traces, found[3])(**fields))
+        described = describe(getattr(traces, match[3])(**fields))
     subject = ""
     if topic := fields.pop("topic", ""):
         partition = fields.pop("partition", -1)
         subject = f"{topic}: " if partition == -1 else f"{topic}-{partition}: "
     if described is not None:
-        return f"{found[1]} {subject}{described[1]}"
-    name = re.sub(r"(?<=.)(?=[A-Z])", " ", found[3]).lower()
+        return f"{match[1]} {subject}{described[1]}"
+    name = re.sub(r"(?<=.)(?=[A-Z])", " ", match[3]).lower()
     values = (f"{field.replace('_', ' ')} {value}" for field, value in fields.items())
-    return f"{found[1]} {subject}{', '.join([name, *values])}"
+    return f"{match[1]} {subject}{', '.join([name, *values])}"
 
 
 def _rows(text: str, width: int) -> list[Line]:

@@ -123,7 +123,7 @@ class Matches(RecordList):
         if self._decoder and self._decoder.problem:
             why = clean(self._decoder.problem)
             rows.append(Row().add(f" some records were searched only as stored: {why}", "warn"))
-        return [each.line(width) for each in rows]
+        return [part.line(width) for part in rows]
 
     def _state(self) -> tuple[str, str]:
         """What the search does, and the style for it."""
@@ -134,10 +134,10 @@ class Matches(RecordList):
             return DENIED, "warn"
         if self._is_stopped:
             return "stopped; → goes on", "warn"
-        if any(not each.is_waiting for each in unfinished.values()):
+        if any(not scan.is_waiting for scan in unfinished.values()):
             return "searching; esc stops", "good"
-        for index, each in unfinished.items():
-            why = each.error.name if each.error else "no leader"
+        for index, scan in unfinished.items():
+            why = scan.error.name if scan.error else "no leader"
             return f"waits for partition {index}: {why}", "warn"
         if missing := self._missing():
             return f"waits for partition {missing[0]}: no leader", "warn"
@@ -148,7 +148,7 @@ class Matches(RecordList):
     def _value(self, row: Seen, room: int) -> str:
         """Return the beginning of the value, or the part with the match if the beginning does not
         include it."""
-        before, rest = (re.sub(r"\s", " ", each.decode(errors="replace")) for each in row.excerpt)
+        before, rest = (re.sub(r"\s", " ", part.decode(errors="replace")) for part in row.excerpt)
         before, rest = clean(before), clean(rest)
         is_visible = width_of(before + max(self._words, key=len)) < room
         is_stored = self._format == BYTES or (self._format == TEXT and "value" in row.decoded)

@@ -94,8 +94,8 @@ class Partition(ScrollPage):
             return [((f" {self.title()} was deleted", "warn"),)]
         width -= 1
         replicas = [
-            found.stopped.get(each.broker, each) if each.role == "down" else each
-            for each in partition.replicas
+            found.stopped.get(replica.broker, replica) if replica.role == "down" else replica
+            for replica in partition.replicas
         ]
         partition = msgspec.structs.replace(partition, replicas=replicas)
         style = "bad" if partition.is_offline else "title"

@@ -170,7 +170,7 @@ class Records(RecordList):
             def look_up() -> dict[int, int]:
                 with self.view.admin(READ_MS) as admin:
                     found = admin.offsets(wanted, to.value)
-                return {tp.partition: each.offset for tp, each in found.items()}
+                return {tp.partition: at.offset for tp, at in found.items()}
 
             # An offset of -1 means that all records are older.
             self.host.work(look_up, lambda found: self._begin_at(

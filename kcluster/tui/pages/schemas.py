@@ -46,9 +46,9 @@ class Schemas(ScrollPage):
 
     def text(self, width: int) -> list[Line]:
         lines: list[Line] = [((f" {clean(self._note)}", "dim"),)] if self._note else []
-        for each in self._entries:
-            head = f" {each.subject}: version {each.version}, id {each.id}, {each.type}"
+        for entry in self._entries:
+            head = f" {entry.subject}: version {entry.version}, id {entry.id}, {entry.type}"
             lines.append(((clean(head), "label"),))
-            rows = in_lines(each.schema.encode(errors="replace"), AUTO, width - 3)
+            rows = in_lines(entry.schema.encode(errors="replace"), AUTO, width - 3)
             lines += [((f"   {row}", ""),) for row in rows]
         return lines

@@ -110,10 +110,10 @@ class Topics(ListPage[TopicFigures]):
         if now != self._found_at:
             self._found_at = now
             self._found = topic_figures(snapshot, self.view.past)
-            self._longest = max((width_of(each.name) for each in self._found), default=0)
+            self._longest = max((width_of(topic.name) for topic in self._found), default=0)
             self._sort()
             if snapshot.external is not None:
-                self._columns = [each for each in COLUMNS if self._is_known(each)]
+                self._columns = [column for column in COLUMNS if self._is_known(column)]
 
     def _is_known(self, column: Column) -> bool:
         return not column.figure or any(
@@ -147,8 +147,14 @@ class Topics(ListPage[TopicFigures]):
             next((p.topic for p in snapshot.partitions if name not in own.get(p.topic, ())), "")
             for name in RETENTION
         } - {""}
-        found = [each for topic in topics for each in self._connections.admin().configs(topic)]
-        return {each.name: each.value for each in found if each.value and each.source != "topic"}
+        configs = [
+            config for topic in topics for config in self._connections.admin().configs(topic)
+        ]
+        return {
+            config.name: config.value
+            for config in configs
+            if config.value and config.source != "topic"
+        }
 
     @property
     def _are_settings_refused(self) -> bool:
@@ -204,10 +210,10 @@ class Topics(ListPage[TopicFigures]):
     def line(self, row: TopicFigures, width: int) -> Line:
         style = "dim" if row.is_internal else ""
         line = Row().add(left(clean(row.name), self._name_width(width)), style)
-        in_sync = min((len(each.isr) for each in row.partitions), default=0)
-        if any(each.is_offline for each in row.partitions):
+        in_sync = min((len(p.isr) for p in row.partitions), default=0)
+        if any(p.is_offline for p in row.partitions):
             replicas, how = f"0/{row.replicas}", "bad"
-        elif any(each.is_under_replicated for each in row.partitions):
+        elif any(p.is_under_replicated for p in row.partitions):
             replicas, how = f"{in_sync}/{row.replicas}", "warn"
         else:
             replicas, how = str(row.replicas), style
@@ -310,12 +316,10 @@ def partition_rows(topic: TopicFigures, width: int, room: int) -> list[Line]:
     """Draw each partition with its leader, ISR, offsets and size, in as many columns as fit."""
     texts, shown = [], topic.partitions[: room * COLUMNS_MAX]
     digits = len(str(shown[-1].partition))
-    for each in shown:
-        log = leader_of(each)
-        text = (
-            f"{each.partition:>{digits}}: leader {each.leader if not each.is_offline else 'none'}"
-        )
-        text += f"  ISR {','.join(map(str, each.isr))}"
+    for status in shown:
+        log = leader_of(status)
+        text = f"{status.partition:>{digits}}: leader {status.leader if not status.is_offline else 'none'}"
+        text += f"  ISR {','.join(map(str, status.isr))}"
         if log is not None:
             start = "" if log.log_start is None else log.log_start
             text += f"  offsets {start}..{log.high_watermark}"

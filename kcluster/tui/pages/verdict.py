@@ -41,8 +41,11 @@ class Verdict(ScrollPage):
                 "q leaves the TUI at once. The result is then printed in the terminal.",
             ]
         else:
-            found = load.report.findings if load.report is not None else []
-            texts = [f"{each.text}: {': '.join(each.causes)}" for each in found[:FINDINGS_MAX]]
+            findings = load.report.findings if load.report is not None else []
+            texts = [
+                f"{finding.text}: {': '.join(finding.causes)}"
+                for finding in findings[:FINDINGS_MAX]
+            ]
             if load.report is not None and load.report.faults_struck == 0:
                 texts.insert(0, NO_FAULT)
             texts.append("q leaves the TUI and prints the whole report; esc stays here.")

@@ -62,8 +62,8 @@ def log_history(events: Iterable[ClusterEvent], topic: str, partition: int) -> L
         broker = event.process
         match trace := trace_of(event):
             case t.TopicCreated() | t.TopicDeleted():
-                for each in (cuts, compacted, epochs, begins):
-                    each.clear()
+                for collected in (cuts, compacted, epochs, begins):
+                    collected.clear()
             case t.Truncated():
                 cuts[broker] = Cut(trace.to_offset, trace.from_offset)
             case t.LogCompacted():

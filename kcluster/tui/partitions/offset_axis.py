@@ -48,7 +48,7 @@ class Axis:
         The labels do not touch. With `with_first`, the first column has one, too, if there is
         room."""
         widest = max(len(f"{end:,}") + 3, self.width // TICKS)
-        step = next(each for each in round_numbers() if each / self.per_cell >= widest)
+        step = next(number for number in round_numbers() if number / self.per_cell >= widest)
         first = -(-self.first // step) * step
         if with_first and self.column(first) >= widest:
             yield 0, f"{self.first:,}"
@@ -73,7 +73,7 @@ def newest_axis(end: int, width: int, records: int) -> Axis:
     for cells in RECORD_CELLS:
         if width // cells >= records:
             return Axis(max(0, end - width // cells), width, 1 / cells, cells)
-    per_cell = next(each for each in round_numbers() if each * width >= records)
+    per_cell = next(number for number in round_numbers() if number * width >= records)
     return Axis(max(0, end - width * per_cell), width, per_cell, shows_any_difference=True)
 
 

@@ -163,7 +163,7 @@ class _Drawing:
         self._states = states
         self._fills = ASCII_FILLS if symbols is ASCII else UNICODE_FILLS
         self._replicas = replicas = at_the_same_time(partition)
-        ends = [each.log_end for each in replicas if each.log_end is not None]
+        ends = [r.log_end for r in replicas if r.log_end is not None]
         self._end = max(ends, default=0)
         self._leader_end = next(
             (r.log_end for r in replicas if r.role == "leader" and r.log_end is not None), self._end
@@ -184,19 +184,19 @@ class _Drawing:
 
     def unequal_records(self) -> int:
         visible = max(self._width, (self._end - self._start) // VISIBLE_SHARE)
-        offsets = [each.log_end for each in self._replicas if each.log_end is not None]
-        found = [self._end - each for each in (*offsets, self._high_watermark, self._stable)]
-        found = [each for each in found if each <= visible]
-        found.append(self._end - self._leader_end)
+        offsets = [r.log_end for r in self._replicas if r.log_end is not None]
+        gaps = [self._end - offset for offset in (*offsets, self._high_watermark, self._stable)]
+        gaps = [gap for gap in gaps if gap <= visible]
+        gaps.append(self._end - self._leader_end)
         for first, end in self._differences():
             if self._end - first <= (end - first) * self._width // CUT_CELLS:
-                found.append(self._end - first)
-        return max(found, default=0)
+                gaps.append(self._end - first)
+        return max(gaps, default=0)
 
     def _differences(self) -> Iterator[tuple[int, int]]:
         """Yield the offset ranges in which a replica has, or had, other records than the leader."""
-        for each in self._history.cuts.values():
-            yield each.first, each.end
+        for removed in self._history.cuts.values():
+            yield removed.first, removed.end
         for replica in self._replicas:
             first = self._different(replica)
             if first is not None and first < (replica.log_end or 0):
@@ -206,7 +206,7 @@ class _Drawing:
 
     def whole_log(self, *, has_segments: bool) -> list[Line]:
         axis = self._whole
-        has_sizes = has_segments or any(each.size is not None for each in self._replicas)
+        has_sizes = has_segments or any(r.size is not None for r in self._replicas)
         head = "SEGMENTS" if has_segments else "RECORDS", "SIZE" if has_sizes else ""
         lines = [self._ruler("WHOLE LOG", axis, head)]
         for replica in self._replicas:
@@ -262,10 +262,10 @@ class _Drawing:
     def _readable(self) -> list[tuple[str, int]]:
         """Return the offsets up to which consumers can read, with their names: the high watermark,
         and the last stable offset if it is lower."""
-        found = [("high watermark", self._high_watermark)]
+        limits = [("high watermark", self._high_watermark)]
         if self._stable < self._high_watermark:
-            found.append(("last stable offset", self._stable))
-        return found
+            limits.append(("last stable offset", self._stable))
+        return limits
 
     def legend(self, width: int) -> list[Line]:
         """Draw the legend for the characters that were used."""
@@ -290,11 +290,11 @@ class _Drawing:
 
     def _left_over(self) -> str:
         """How many records compaction has left, in the log of the leader if that is known."""
-        for replica in sorted(self._replicas, key=lambda each: each.role != "leader"):
-            found = self._history.compacted.get(replica.broker)
-            span = found.end - (replica.log_start or 0) if found is not None else 0
-            if found is not None and span > 0:
-                return f": {min(found.records, span):,} of {span:,} records are left"
+        for replica in sorted(self._replicas, key=lambda r: r.role != "leader"):
+            part = self._history.compacted.get(replica.broker)
+            span = part.end - (replica.log_start or 0) if part is not None else 0
+            if part is not None and span > 0:
+                return f": {min(part.records, span):,} of {span:,} records are left"
         return ""
 
     # --- rows -----------------------------------------------------------------------------
@@ -319,7 +319,7 @@ class _Drawing:
         role, style = ROLES[replica.role]
         if replica.role == "down" and self._states.get(replica.broker, "running") != "running":
             role = self._states[replica.broker]
-        is_long = any(each.broker >= LONG_ID for each in self._replicas)
+        is_long = any(r.broker >= LONG_ID for r in self._replicas)
         name = f"{'B' if is_long else 'broker '}{replica.broker} "
         row = Row().add(" ").add(name, "title").add(left(role, LABEL - len(name)), style)
         return self._end_of_row(row.extend(self._bar(replica, axis)), numbers)
@@ -367,8 +367,8 @@ class _Drawing:
                     len(cells) // axis.record_cells
                 )
             elif kind in SEGMENT_ENDS:
-                for each in ends.intersection(range(column, end)):
-                    cells[each - column] = self._fills.cells[SEGMENT_ENDS[kind]]
+                for last in ends.intersection(range(column, end)):
+                    cells[last - column] = self._fills.cells[SEGMENT_ENDS[kind]]
                     self._shown.add(SEGMENT_ENDS[kind])
             style = "dim" if is_down and kind is not Kind.DIFFERENT else STYLES[kind]
             row.add("".join(cells), style)
@@ -402,17 +402,17 @@ def at_the_same_time(partition: PartitionStatus) -> Sequence[ReplicaStatus]:
     """Return the replicas as they were when the leader reported its state. Followers report theirs
     at other times, so a busy partition would seem to have lags that it does not have. A follower in
     the ISR has all records below the high watermark, and none that the leader does not have."""
-    leader = next((each for each in partition.replicas if each.role == "leader"), None)
+    leader = next((r for r in partition.replicas if r.role == "leader"), None)
     if leader is None or leader.log_end is None or leader.high_watermark is None:
         return partition.replicas
-    found = []
+    aligned = []
     for replica in partition.replicas:
         log_end = replica.log_end
         if log_end is None:
-            found.append(replica)
+            aligned.append(replica)
             continue
         if replica.role == "in-sync":
             log_end = min(max(log_end, leader.high_watermark), leader.log_end)
         lag = max(0, leader.log_end - log_end)
-        found.append(msgspec.structs.replace(replica, log_end=log_end, lag=lag))
-    return found
+        aligned.append(msgspec.structs.replace(replica, log_end=log_end, lag=lag))
+    return aligned

@@ -41,21 +41,21 @@ def table(directory: Path, log_end: int | None, compacted_end: int = 0) -> Itera
     for log, end in list(zip(logs, ends, strict=True))[-FILES_MAX:]:
         base = int(log.stem)
         try:
-            found = log.stat()
+            stat = log.stat()
         except OSError:
             continue  # retention has deleted it in the meantime
         records = "-" if end is None else f"{max(0, end - base):,}"
         row = Row().add(f"    {base:>20}")
         row.add(right("compacted" if base < compacted_end else records, 12))
-        row.add(right(figures.size(found.st_size), 8))
+        row.add(right(figures.size(stat.st_size), 8))
         for suffix in (".index", ".timeindex"):
             row.add(right(figures.size(_bytes_of(log.with_suffix(suffix))), 8))
-        row.add(right(figures.age(int((time.time() - found.st_mtime) * 1000)), 6))
+        row.add(right(figures.age(int((time.time() - stat.st_mtime) * 1000)), 6))
         yield row.add("  active" if log == logs[-1] else "", "active").line()
 
 
 def _logs(directory: Path) -> list[Path]:
-    return sorted(each for each in directory.glob(f"*{LOG}") if each.stem.isdecimal())
+    return sorted(path for path in directory.glob(f"*{LOG}") if path.stem.isdecimal())
 
 
 def _bytes_of(path: Path) -> int | None:

@@ -28,7 +28,9 @@ def leader_text(partition: PartitionStatus, history: History | None) -> str:
     leader = partition.leader
     text = "no broker leads" if leader == NO_LEADER else f"broker {leader} leads"
     changes = history.changes if history is not None else []
-    last = next((each for each in reversed(changes) if each.kind in ("leader", "created")), None)
+    last = next(
+        (change for change in reversed(changes) if change.kind in ("leader", "created")), None
+    )
     if last is None:
         return text
     if last.kind == "leader":
@@ -52,9 +54,9 @@ def leader_text(partition: PartitionStatus, history: History | None) -> str:
 def _how_elected(history: History | None, change: Change) -> str:
     """Say how a leader was elected, for example "elected from the ELR". Return "" for an ordinary
     election."""
-    for each in history.leaderships if history is not None else []:
-        if each.leader_epoch == change.leader_epoch and each.at_ms >= change.at_ms:
-            return SOURCES.get(each.source, "")
+    for term in history.leaderships if history is not None else []:
+        if term.leader_epoch == change.leader_epoch and term.at_ms >= change.at_ms:
+            return SOURCES.get(term.source, "")
     return ""
 
 

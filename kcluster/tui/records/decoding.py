@@ -23,10 +23,10 @@ class Decoding:
         record = seen.record
         for part, content in (("key", record.key), ("value", record.value)):
             try:
-                found = self._values.decode(content, record.headers, is_key=part == "key")
+                decoded = self._values.decode(content, record.headers, is_key=part == "key")
             except Undecodable as problem:
                 seen.problem = f"the {part} is shown as it is stored: {problem}"
                 continue
-            if found is not None:
-                seen.decoded[part] = found.json()
-                seen.schemas += (f"{part}: {found.schema.type}, id {found.id}",)
+            if decoded is not None:
+                seen.decoded[part] = decoded.json()
+                seen.schemas += (f"{part}: {decoded.schema.type}, id {decoded.id}",)

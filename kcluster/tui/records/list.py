@@ -112,16 +112,14 @@ class RecordList(ListPage[Seen]):
         snapshot = self.view.snapshot
         if snapshot is None:
             return
-        own = [each for each in snapshot.partitions if each.topic == self._topic]
-        if own and own[0].topic_id != self._topic_id:
-            self._topic_id, self._has_begun = own[0].topic_id, False
+        partitions = [p for p in snapshot.partitions if p.topic == self._topic]
+        if partitions and partitions[0].topic_id != self._topic_id:
+            self._topic_id, self._has_begun = partitions[0].topic_id, False
         logs = extents(snapshot, self._topic)
         if self._partition is not None:
             logs = {index: log for index, log in logs.items() if index == self._partition}
         self._logs = logs
-        self._indexes = [
-            each.partition for each in own if self._partition in (None, each.partition)
-        ]
+        self._indexes = [p.partition for p in partitions if self._partition in (None, p.partition)]
         self._offset_width = max([OFFSET_MIN, *(len(str(log.log_end)) for log in logs.values())])
         if logs and not self._has_begun:
             self._has_begun = True
@@ -157,10 +155,10 @@ class RecordList(ListPage[Seen]):
             self._is_reading = False
 
     def _admin(self) -> Admin:
-        own = self._of_thread
-        if not hasattr(own, "admin"):
-            own.admin = self.view.admin()
-        admin: Admin = own.admin
+        local = self._of_thread
+        if not hasattr(local, "admin"):
+            local.admin = self.view.admin()
+        admin: Admin = local.admin
         return admin
 
     def fetched(self, found: tuple[Read, list[Part]] | None) -> None:

@@ -116,7 +116,7 @@ def read_ranges(
 ) -> Operation[list[Part]]:
     """Read these ranges. When a leader refuses or does not respond, the reading of its ranges ends
     early. `is_whole`: keep all bytes of the records."""
-    parts = [Part(each, each.offset, each.offset) for each in ranges]
+    parts = [Part(span, span.offset, span.offset) for span in ranges]
     left = parts
     while left:
         results = yield from fetch([_next_fetch(topic, part) for part in left], FETCH_MS)
@@ -172,7 +172,7 @@ def _add_records(
             state = OPEN
         limit = part.range.limit
         for records, _ in () if search and header.is_control else read(batch.data):
-            wanted = [each for each in records if part.next <= each.offset < part.range.until]
+            wanted = [r for r in records if part.next <= r.offset < part.range.until]
             for record in wanted[-limit - 1 :] if part.range.keeps_last else wanted[: limit + 1]:
                 seen = _seen(
                     part.range.partition, header, record, state, search, decode, is_whole=is_whole
@@ -216,7 +216,7 @@ def _seen(
         seen.record = Record(
             None if record.value is None else value[:KEPT_BYTES],
             None if record.key is None else key[:KEPT_BYTES],
-            [_cut(each) for each in headers[:KEPT_HEADERS]],
+            [_cut(pair) for pair in headers[:KEPT_HEADERS]],
             record.timestamp,
             record.offset,
         )

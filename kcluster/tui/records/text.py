@@ -45,7 +45,7 @@ def text_in(content: bytes, *, is_cut: bool = False) -> str | None:
         return None
     if text.isprintable():
         return text
-    odd = sum(not each.isprintable() and each not in "\t\r\n" for each in text)
+    odd = sum(not char.isprintable() and char not in "\t\r\n" for char in text)
     return None if "\0" in text or odd > CONTROL_SHARE * len(text) else text
 
 
@@ -95,10 +95,10 @@ def in_lines(content: bytes | None, form: str, width: int) -> Iterator[str]:
 
 
 def headers_in_one_line(seen: Seen, form: str, width: int) -> str:
-    found = []
+    pairs = []
     for name, value in seen.record.headers:
         shown = in_one_line(value, form, width, is_cut=seen.is_cut)
-        found.append(f"{clean(name[:width])}={shown}")
-        if sum(map(len, found)) > width:
+        pairs.append(f"{clean(name[:width])}={shown}")
+        if sum(map(len, pairs)) > width:
             break
-    return " ".join(found)
+    return " ".join(pairs)

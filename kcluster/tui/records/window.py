@@ -52,16 +52,16 @@ class Extent(NamedTuple):
 
 def extents(snapshot: ClusterSnapshot, topic: str) -> dict[int, Extent]:
     """The extent of each partition whose leader is known and responds."""
-    found = {}
-    for each in snapshot.partitions:
-        log = leader_of(each) if each.topic == topic and not each.is_offline else None
-        if log is None or log.broker != each.leader or log.log_end is None:
+    logs = {}
+    for status in snapshot.partitions:
+        log = leader_of(status) if status.topic == topic and not status.is_offline else None
+        if log is None or log.broker != status.leader or log.log_end is None:
             continue
         start, end = log.log_start or 0, log.high_watermark or 0
-        stable = end if each.last_stable_offset is None else each.last_stable_offset
+        stable = end if status.last_stable_offset is None else status.last_stable_offset
         average = (log.size or 0) / max(1, log.log_end - start)
-        found[each.partition] = Extent(each.leader, start, end, log.log_end, stable, average)
-    return found
+        logs[status.partition] = Extent(status.leader, start, end, log.log_end, stable, average)
+    return logs
 
 
 class Read(NamedTuple):
@@ -278,5 +278,5 @@ def _times(rows: Iterable[Seen]) -> list[int]:
 
 
 def _ordered(timed: list[tuple[int, Seen]]) -> list[Seen]:
-    timed.sort(key=lambda each: (each[0], each[1].partition, each[1].offset))
+    timed.sort(key=lambda pair: (pair[0], pair[1].partition, pair[1].offset))
     return [row for _, row in timed]

@@ -55,8 +55,8 @@ class Background:
                 break
             response += more
         self._has_responded = END.search(response) is not None
-        found = COLOUR.search(response)
-        if found is None:
+        match = COLOUR.search(response)
+        if match is None:
             return None
-        red, green, blue = (int(part, 16) * 255 // (16 ** len(part) - 1) for part in found.groups())
+        red, green, blue = (int(part, 16) * 255 // (16 ** len(part) - 1) for part in match.groups())
         return red, green, blue

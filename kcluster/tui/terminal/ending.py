@@ -94,7 +94,7 @@ class Ending:
                 numbers = os.read(self._arrived, 64)
                 if not numbers:
                     return
-                self.signal = next((each for each in numbers if each in self._signals), 0)
+                self.signal = next((number for number in numbers if number in self._signals), 0)
             elif self._has_input_ended():
                 self.signal = signal.SIGHUP
         try:

@@ -74,7 +74,7 @@ def _span(text: str, x: float, y: float, style: str) -> Iterator[str]:
     named = f' class="{style}"' if style else ""
     if style == "reverse":
         yield f'<rect x="{x:g}" y="{y:g}" width="{width_of(text) * WIDTH:g}" height="{HEIGHT}"/>'
-    for shape, run in itertools.groupby(text, lambda each: each if _is_shape(each) else ""):
+    for shape, run in itertools.groupby(text, lambda char: char if _is_shape(char) else ""):
         piece = "".join(run)
         wide = width_of(piece) * WIDTH
         if shape:

@@ -42,14 +42,14 @@ def _settings(host: Host, text: str) -> dict[str, str]:
     """Parse settings such as `retention.ms=60000 cleanup.policy=compact`. Raise ValueError, with a
     message for the user, if a setting is unknown or has a wrong value. An external cluster may have
     further settings, which it checks itself."""
-    found = {}
+    settings = {}
     for word in shlex.split(re.sub(r"\s*=\s*", "=", text)):
         name, equals, value = word.strip(",").partition("=")
         if not name or not equals:
             raise ValueError(f"{word!r} is not SETTING=VALUE, such as retention.ms=60000")
         is_foreign = host.view.is_external and name not in TOPIC_SETTINGS
-        found[name] = value if is_foreign else check_topic_config(name, value)
-    return found
+        settings[name] = value if is_foreign else check_topic_config(name, value)
+    return settings
 
 
 def _with(option: str, values: Sequence[str]) -> list[str]:
@@ -71,13 +71,13 @@ def create(host: Host, created: Callable[[str], object]) -> None:
         count, copies = (whole(text) if text else -1 for text in (partitions, replicas))
         if min(count, copies) < -1 or 0 in (count, copies):
             raise ValueError("a topic needs at least one partition and one replica")
-        own = _settings(host, settings)
+        configs = _settings(host, settings)
         arguments = [name, *_with("-p", [partitions] * bool(partitions))]
         arguments += _with("-r", [replicas] * bool(replicas))
-        arguments += _with("-X", [f"{key}={value}" for key, value in own.items()])
+        arguments += _with("-X", [f"{key}={value}" for key, value in configs.items()])
         host.do(client_action(
             host.view, "topic create", arguments, f"creating {name}", f"{name} was created",
-            lambda admin: admin.create_topic(name, count, copies, own),
+            lambda admin: admin.create_topic(name, count, copies, configs),
         ))  # fmt: skip
         created(name)
 
@@ -125,10 +125,10 @@ def change(host: Host, topic: TopicFigures, defaults: Mapping[str, str]) -> None
         else:
             host.do(action)
 
-    own = shlex.join(f"{key}={value}" for key, value in sorted(topic.settings.items()))
+    current = shlex.join(f"{key}={value}" for key, value in sorted(topic.settings.items()))
     host.ask(Form(f"change {topic.name}", [
         Field("partitions", str(count)),
-        Field("settings", own, hint="such as retention.ms=60000; none: the brokers' settings"),
+        Field("settings", current, hint="such as retention.ms=60000; none: the brokers' settings"),
     ], done))  # fmt: skip
 
 
@@ -163,11 +163,11 @@ def clean_up_now(host: Host, topic: TopicFigures) -> None:
 
     def act() -> str:
         with connect(host.view.name) as control, BusClient() as servers:
-            found = clean_up(control, servers, [topic.name], TIMEOUT_MS).partitions
-        if not found:
+            results = clean_up(control, servers, [topic.name], TIMEOUT_MS).partitions
+        if not results:
             return f"{topic.name} was deleted"
-        most = max(found, key=lambda each: (each.segments, each.compacted is not None))
-        others = f" ({counted(len(found) - 1, 'other partition')})" if len(found) > 1 else ""
+        most = max(results, key=lambda result: (result.segments, result.compacted is not None))
+        others = f" ({counted(len(results) - 1, 'other partition')})" if len(results) > 1 else ""
         return f"{most.tp}: {most.text}{others}"
 
     command = command_line(host.view, "topic cleanup", [topic.name])
@@ -180,14 +180,16 @@ def trim(host: Host, topic: TopicFigures) -> None:
     def done(texts: list[str]) -> None:
         before, index = (text.strip() for text in texts)
         kept = position(before, "1200 or @-5m")
-        known = [each.partition for each in topic.partitions]
+        known = [p.partition for p in topic.partitions]
         if kept.place not in (Place.END, Place.OFFSET, Place.TIME):
             raise ValueError("it must be an offset, end, or a time such as @-5m")
         if index and (not index.isdecimal() or int(index) not in known):
             raise ValueError(f"{topic.name} has the partitions {known[0]} to {known[-1]}")
         if not index and len(known) > 1 and kept.place is Place.OFFSET:
             raise ValueError("an offset needs a partition: each has its own offsets")
-        wanted = [TopicPartition(topic.name, each) for each in ([int(index)] if index else known)]
+        wanted = [
+            TopicPartition(topic.name, number) for number in ([int(index)] if index else known)
+        ]
 
         def look_up() -> dict[TopicPartition, int]:
             with host.view.admin(TIMEOUT_MS) as admin:
@@ -212,8 +214,8 @@ def _ask_to_trim(
                 raise UsageError(f"{tp} was not trimmed: {result}")
 
     count = 0
-    for each in topic.partitions:
-        log, end = leader_of(each), kept.get(TopicPartition(topic.name, each.partition), 0)
+    for status in topic.partitions:
+        log, end = leader_of(status), kept.get(TopicPartition(topic.name, status.partition), 0)
         count += max(0, end - (log.log_start or 0)) if log is not None else 0
     if not count:
         host.view.show_note(f"{name} has no records before {before}")
@@ -284,8 +286,8 @@ def _write(
         with Producer(
             to.where, cluster=to.cluster, security=to.security, delivery_timeout_ms=WRITE_MS,
             allow_auto_create_topics=False,
-        ) as own:  # fmt: skip
-            delivery = own.wait(own.send(topic, value, key, headers, partition=partition))
+        ) as producer:  # fmt: skip
+            delivery = producer.wait(producer.send(topic, value, key, headers, partition=partition))
             if delivery.error is not None:
                 raise delivery.error
         written = f"written to {delivery.tp} at offset {delivery.offset}"
@@ -341,7 +343,7 @@ def _cleanup_policy(host: Host, topic: str) -> str:
     topic, because a user may have the permission to write without that one."""
     try:
         with host.view.admin(WRITE_MS) as admin:
-            found = admin.configs(topic)
+            configs = admin.configs(topic)
     except ApiError:
         return ""
-    return next((each.value or "" for each in found if each.name == "cleanup.policy"), "")
+    return next((config.value or "" for config in configs if config.name == "cleanup.policy"), "")

@@ -34,35 +34,37 @@ class TopicFigures:
 
     @property
     def replicas(self) -> int:
-        return max((len(each.replicas) for each in self.partitions), default=0)
+        return max((len(p.replicas) for p in self.partitions), default=0)
 
 
 def leader_of(partition: PartitionStatus) -> ReplicaStatus | None:
     """The replica that leads. Without a leader, the one whose log is the longest; None when no
     state of any replica is known."""
-    for each in partition.replicas:
-        if each.broker == partition.leader and each.log_end is not None:
-            return each
-    known = [each for each in partition.replicas if each.log_end is not None]
-    return max(known, key=lambda each: each.log_end or 0, default=None)
+    for replica in partition.replicas:
+        if replica.broker == partition.leader and replica.log_end is not None:
+            return replica
+    known = [replica for replica in partition.replicas if replica.log_end is not None]
+    return max(known, key=lambda replica: replica.log_end or 0, default=None)
 
 
 def topic_figures(snapshot: ClusterSnapshot, past: Sequence[ClusterSnapshot]) -> list[TopicFigures]:
     """Compute the statistics of all topics, sorted by name. Rates are averages since the oldest
     snapshot of `past`. The offsets of an external cluster have different ages, so its source
     measures the rates."""
-    before = next((each for each in past if each.at_ms < snapshot.at_ms), None)
+    before = next((earlier for earlier in past if earlier.at_ms < snapshot.at_ms), None)
     measured = {}
     if snapshot.external is not None:
         before, measured = None, snapshot.external.records_per_s
     passed_s = (snapshot.at_ms - before.at_ms) / 1000 if before is not None else 0.0
     then = {(p.topic, p.partition): p for p in before.partitions} if before is not None else {}
-    found: dict[str, TopicFigures] = {}
+    topics: dict[str, TopicFigures] = {}
     for partition in snapshot.partitions:
-        topic = found.get(partition.topic)
+        topic = topics.get(partition.topic)
         if topic is None:
             name = partition.topic
-            topic = found[name] = TopicFigures(name, settings=snapshot.topic_settings.get(name, {}))
+            topic = topics[name] = TopicFigures(
+                name, settings=snapshot.topic_settings.get(name, {})
+            )
             if passed_s:
                 topic.records_per_s = topic.bytes_per_s = 0.0
             elif rates := measured.get(name):
@@ -82,7 +84,7 @@ def topic_figures(snapshot: ClusterSnapshot, past: Sequence[ClusterSnapshot]) ->
         if was is not None and (records := (now.log_end or 0) - (was.log_end or 0)) > 0:
             topic.records_per_s += records / passed_s
             topic.bytes_per_s += appended(was, now) / passed_s
-    return [found[name] for name in sorted(found)]
+    return [topics[name] for name in sorted(topics)]
 
 
 def appended(was: ReplicaStatus, now: ReplicaStatus) -> int:

@@ -142,21 +142,21 @@ class Server:
             raise web.HTTPBadRequest(text="width and height have to be whole numbers.\n") from None
         websocket = web.WebSocketResponse(heartbeat=HEARTBEAT_S, max_msg_size=MESSAGE_BYTES)
         await websocket.prepare(request)
-        if sum(not each.closed for each in self._sockets) >= TABS_MAX:
+        if sum(not other.closed for other in self._sockets) >= TABS_MAX:
             await _end(websocket, f"{TABS_MAX} tabs show this TUI, and no more may. Close one.")
             return websocket
         self._sockets.add(websocket)
         try:
             async with self._processes:
                 if not websocket.closed:
-                    one = tab.Tab(websocket, is_read_only=self._is_read_only)
-                    await one.run(self._command, columns, rows)
+                    session = tab.Tab(websocket, is_read_only=self._is_read_only)
+                    await session.run(self._command, columns, rows)
         finally:
             self._sockets.remove(websocket)
         return websocket
 
     async def _close_tabs(self, application: web.Application) -> None:
-        ends = [_end(each, "kcluster top --web was stopped.") for each in self._sockets]
+        ends = [_end(websocket, "kcluster top --web was stopped.") for websocket in self._sockets]
         with contextlib.suppress(TimeoutError):  # a browser does not read
             await asyncio.wait_for(asyncio.gather(*ends), 1)
 

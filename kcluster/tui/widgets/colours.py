@@ -40,8 +40,8 @@ class Palette(NamedTuple):
             case "leader":
                 return self.good
             case "edge" | "good" | "warn" | "bad" | "bar" | "active":
-                found: str = getattr(self, style)
-                return found
+                value: str = getattr(self, style)
+                return value
             case "" | "title" | "cursor" | "reverse":
                 return ""
         raise ValueError(f"there is no style {style!r}")

@@ -161,7 +161,7 @@ class Form(Dialog):
 
     def _finish(self) -> None:
         try:
-            self._done([each.text for each in self._edited])
+            self._done([edited.text for edited in self._edited])
             self.is_open = False
         except UsageError as problem:
             self.problem = f"{problem.what}: {problem.why}" if problem.why else problem.what
@@ -176,17 +176,17 @@ class Form(Dialog):
             self._at = row - 1
 
     def draw(self, width: int, height: int, symbols: Symbols) -> list[Line]:
-        names = max(width_of(each.name) for each in self._fields)
+        names = max(width_of(entry.name) for entry in self._fields)
         wide = min(width - 4, 76)
         room = wide - names - 7
         rows: list[Line] = []
-        for place, (each, edited) in enumerate(zip(self._fields, self._edited, strict=True)):
+        for place, (entry, edited) in enumerate(zip(self._fields, self._edited, strict=True)):
             is_active = place == self._at
             row = Row().add(f" {symbols.cursor if is_active else ' '} ", "focus")
-            row.add(each.name, "label").gap(names + 4)
+            row.add(entry.name, "label").gap(names + 4)
             row.extend(edited.draw(room, is_active=is_active))
             if not edited.text:
-                row.add(cut(f" {each.hint}", room - 2), "dim")
+                row.add(cut(f" {entry.hint}", room - 2), "dim")
             rows.append(row.line())
         rows.append(())
         rows += [((f"   {text}", "bad"),) for text in textwrap.wrap(clean(self.problem), wide - 8)]

@@ -31,7 +31,7 @@ def clean(text: str) -> str:
     string is safe to draw."""
     if text.isascii() and text.isprintable():
         return text
-    return "".join(each if each.isprintable() else "�" for each in text)
+    return "".join(char if char.isprintable() else "�" for char in text)
 
 
 def cut(text: str, width: int, more: str = "…") -> str:
@@ -175,13 +175,13 @@ def to_width(line: Line, at: int, *, is_rest: bool = False) -> Line:
     character across that column becomes blanks."""
     before, behind = Row(), Row()
     for text, style in line:
-        for each in text:
-            end = before.width + behind.width + width_of(each)
+        for char in text:
+            end = before.width + behind.width + width_of(char)
             if end <= at:
-                before.add(each, style)
+                before.add(char, style)
             elif before.width < at:
                 before.add(" " * (at - before.width))
                 behind.add(" " * (end - at))
             else:
-                behind.add(each, style)
+                behind.add(char, style)
     return (behind if is_rest else before).line()

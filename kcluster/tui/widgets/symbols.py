@@ -64,4 +64,4 @@ def to_ascii(text: str) -> str:
     if text.isascii():
         return text
     text = text.translate(ASCII_BY_SYMBOL)
-    return "".join(each if each.isascii() else "?" * cell_len(each) for each in text)
+    return "".join(char if char.isascii() else "?" * cell_len(char) for char in text)

@@ -88,14 +88,14 @@ class ClusterEvent(msgspec.Struct, frozen=True, omit_defaults=True):
 def first_after_loss(events: Iterable[ClusterEvent]) -> ClusterEvent | None:
     """Return the event from which on a journal is complete, or None if it has not lost its oldest
     events. `events` are those of the journal, in its order."""
-    found, expected = None, 1
+    first, expected = None, 1
     for event in events:
         if event.seq != expected:
-            found = event
+            first = event
         if event.type not in LASTING_TYPES:
             break
         expected = event.seq + 1
-    return found
+    return first
 
 
 def leader_text(broker: int) -> str:

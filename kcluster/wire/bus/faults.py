@@ -55,12 +55,12 @@ class MessageFault(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind"):
         """Return a phrase for users about each effect. `noun` says what is affected, and `by` comes
         before the delay."""
         which = self._which(noun)
-        found = [f"drops {which}"] if self.drop else []
+        phrases = [f"drops {which}"] if self.drop else []
         if self.delay_ms:
-            found.append(f"delays {which} {by} {self.delay_ms:,} ms")
+            phrases.append(f"delays {which} {by} {self.delay_ms:,} ms")
         if self.bytes_per_s:
-            found.append(f"transfers {self.bytes_per_s:,} bytes/s")
-        return found
+            phrases.append(f"transfers {self.bytes_per_s:,} bytes/s")
+        return phrases
 
     def _which(self, noun: str) -> str:
         return f"all {noun}" if self.share == 1 else f"{100 * self.share:.6g}% of the {noun}"
@@ -137,12 +137,12 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
     @property
     def effect(self) -> str:
         """What it does, for users."""
-        found = self._effects("messages", "by up to" if self.reorder else "by")
+        phrases = self._effects("messages", "by up to" if self.reorder else "by")
         if self.reorder:
-            found.append("out of order")
+            phrases.append("out of order")
         if self.repeat:
-            found.append(f"repeats {self._which('messages')}")
-        return ", ".join(found)
+            phrases.append(f"repeats {self._which('messages')}")
+        return ", ".join(phrases)
 
     def check(self) -> None:
         """Raise UsageError when it has no effect, or effects that exclude each other."""
@@ -230,12 +230,12 @@ class DiskFault(OnBrokers, msgspec.Struct, frozen=True, tag="disk", tag_field="k
 
     @property
     def effect(self) -> str:
-        found = ["has no free space"] if self.is_full else []
+        phrases = ["has no free space"] if self.is_full else []
         if self.errno:
-            found.append(f"fails with {self.errno}")
+            phrases.append(f"fails with {self.errno}")
         if self.delay_ms:
-            found.append(f"delays each write and sync by {self.delay_ms:,} ms")
-        return ", ".join(found) + (f", for files of {self.topic}" if self.topic else "")
+            phrases.append(f"delays each write and sync by {self.delay_ms:,} ms")
+        return ", ".join(phrases) + (f", for files of {self.topic}" if self.topic else "")
 
     def check(self) -> None:
         problem = ""
@@ -318,15 +318,15 @@ def parse_link(text: str) -> LinkFault:
     """Read `1-2`, `1>2`, `1,2/3`, `3-coordinator` or `2-all`, as a fault without an effect. Raises
     UsageError for any other text."""
     plain = re.sub(r"broker-|\s", "", text.lower())
-    found = _LINK.fullmatch(plain)
-    if found is None:
+    match = _LINK.fullmatch(plain)
+    if match is None:
         raise _not_a_link(text, "it needs two sides, such as 1-2 or 1,2/3")
-    left, right = (_ids(side, text) for side in (found[1], found[3]))
+    left, right = (_ids(side, text) for side in (match[1], match[3]))
     if not left and not right:
         raise _not_a_link(text, "only one side can be `all`")
     if both := sorted(set(left) & set(right)):
         raise _not_a_link(text, f"{_side(both)} is on both sides")
-    return LinkFault(left, right, is_one_way=found[2] in ("->", ">"))
+    return LinkFault(left, right, is_one_way=match[2] in ("->", ">"))
 
 
 def parse_disks(text: str) -> DiskFault:

@@ -69,16 +69,16 @@ class RequestFault(
         """What it affects, for users."""
         from kcluster.wire.apis import APIS  # noqa: PLC0415 - rarely needed
 
-        found = ["all APIs" if self.api is None else APIS[self.api].name]
+        parts = ["all APIs" if self.api is None else APIS[self.api].name]
         if self.partition is not None:
-            found.append(f"of partition {self.topic}-{self.partition}")
+            parts.append(f"of partition {self.topic}-{self.partition}")
         elif self.topic:
-            found.append(f"of topic {self.topic}")
+            parts.append(f"of topic {self.topic}")
         if self.client_id is not None:
-            found.append(f"from client {self.client_id}")
+            parts.append(f"from client {self.client_id}")
         if self.brokers:
-            found.append("at broker " + ",".join(map(str, self.brokers)))
-        return " ".join(found)
+            parts.append("at broker " + ",".join(map(str, self.brokers)))
+        return " ".join(parts)
 
     @property
     def effect(self) -> str:

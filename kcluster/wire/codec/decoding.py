@@ -208,12 +208,12 @@ class _Decoding:
         with source.block(f"if {length} >= 0:"):
             source.line(f"{stop} = p + {length}")
             source.line(f"if {stop} > end: refuse('{path}', {length})")
-            made = {
+            expression = {
                 "string": f"str(b[p:{stop}], 'utf-8', 'replace')",
                 "bytes": f"bytes(b[p:{stop}])",
                 "records": f"b[p:{stop}]",
             }[kind.name]
-            source.line(f"{name} = {made}; p = {stop}")
+            source.line(f"{name} = {expression}; p = {stop}")
         self._null_or_refuse(name, length, path, nullable)
 
     def _null_or_refuse(self, name: str, length: str, path: str, nullable: bool) -> None:

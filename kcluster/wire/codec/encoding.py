@@ -77,13 +77,13 @@ def explain(message: Struct, version: int, path: str = "") -> str:
             if not (isinstance(field.type, WireType) and field.type.name == "records"):
                 return f"{where} = {value!r}"
             continue
-        for one in value if field.is_array else [value]:
-            if isinstance(one, Struct):
-                found = explain(one, version, where)
-                if " = " in found:
-                    return found
-            elif isinstance(field.type, WireType) and not _fits(field.type, one):
-                return f"{where} = {one!r}"
+        for element in value if field.is_array else [value]:
+            if isinstance(element, Struct):
+                problem = explain(element, version, where)
+                if " = " in problem:
+                    return problem
+            elif isinstance(field.type, WireType) and not _fits(field.type, element):
+                return f"{where} = {element!r}"
     return path
 
 
@@ -302,7 +302,7 @@ class _Encoding:
         """
         source = self.source
         run, self._run = self._run, []
-        codes = "".join(each for each, _ in run)
+        codes = "".join(char for char, _ in run)
         values = "".join(f"{value}, " for _, value in run if value)
         count = source.fresh("n")
         source.line(f"{count} = len({name})")

@@ -373,10 +373,10 @@ def read_records(batch: Buffer, position: int = 0, limit: int | None = None) -> 
     Raises RemoteProtocolError for a damaged batch, but does not check the CRC. `limit` is the
     largest decompressed size in bytes; None for any size.
     """
-    found: list[Record] = []
+    records: list[Record] = []
     for part in read_parts(batch, position, limit):
-        found = found + part if found else part
-    return found
+        records = records + part if records else part
+    return records
 
 
 def read_parts(

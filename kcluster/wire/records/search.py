@@ -79,8 +79,8 @@ class Search:
                 records = read_part(header, encoded, len(kept))
             else:
                 continue
-            if found := list(filter(self._matches, records)):
-                yield found, len(encoded)
+            if matches := list(filter(self._matches, records)):
+                yield matches, len(encoded)
 
     def _folded(self, content: bytes) -> bytes:
         """Lowercase the ASCII letters if the search ignores case. All bytes keep their
@@ -142,10 +142,10 @@ class _Text:
         plain = max(re.split(r"[^\0-\x7f]", text), key=len)
         self._plain = (plain.lower() if ignores_case else plain).encode()
         """The longest part of the text in ASCII."""
-        choices = [_spellings(each, ignores_case=ignores_case) for each in text]
-        self._most_bytes = sum(max(map(len, each)) for each in choices)
+        choices = [_spellings(char, ignores_case=ignores_case) for char in text]
+        self._most_bytes = sum(max(map(len, variants)) for variants in choices)
         self._pattern = re.compile(b"".join(map(_one_of, choices)))
-        forms = {form for each in plain for form in _spellings(each, ignores_case=ignores_case)}
+        forms = {form for char in plain for form in _spellings(char, ignores_case=ignores_case)}
         escapes = sorted(form[1:] for form in forms if form.startswith(b"\\") and form[1:])
         self._escape = re.compile(rb"\\" + _one_of(escapes))
         """An escape of a character of `_plain`."""
@@ -176,8 +176,8 @@ class _Text:
         return content.find(self._plain, start)
 
     def _find_pattern(self, content: bytes, start: int) -> int:
-        found = self._pattern.search(content, start)
-        return found.start() if found else -1
+        match = self._pattern.search(content, start)
+        return match.start() if match else -1
 
     def _find_near_plain(self, content: bytes, start: int) -> int:
         if (near := content.find(self._plain, start)) < 0:
@@ -198,11 +198,11 @@ def _spellings(character: str, *, ignores_case: bool) -> list[bytes]:
         # After another letter, the Greek sigma has a second lower case.
         forms |= {upper, character.lower(), upper.lower(), f"a{upper}".lower()[1:]}
     # Python passes the bytes of an argument that are not UTF-8 as surrogates.
-    found = {form.encode(errors="surrogateescape") for form in forms}
+    variants = {form.encode(errors="surrogateescape") for form in forms}
     for form in forms:
         units = form.encode("utf-16-be", "surrogatepass").hex(" ", 2).split()
         for digits in (units, map(str.upper, units)):
-            found.add("".join(f"\\u{each}" for each in digits).encode())
+            variants.add("".join(f"\\u{unit}" for unit in digits).encode())
     if character in SHORT_ESCAPES:
-        found.add(f"\\{SHORT_ESCAPES[character]}".encode())
-    return sorted({each.lower() for each in found} if ignores_case else found)
+        variants.add(f"\\{SHORT_ESCAPES[character]}".encode())
+    return sorted({variant.lower() for variant in variants} if ignores_case else variants)

@@ -213,8 +213,8 @@ class TcpConnection:
                     room = min(room, ITERATION_BYTES)
                 missing = self.needs - self._end
                 if 0 < missing <= room:
-                    own = self._view[self._end : self._end + missing]
-                    size = self._stream.receive_both(own, arenas.view[arenas.end :])
+                    tail = self._view[self._end : self._end + missing]
+                    size = self._stream.receive_both(tail, arenas.view[arenas.end :])
                 else:
                     missing = room
                     size = self._stream.receive(self._view[self._end : self._end + room])

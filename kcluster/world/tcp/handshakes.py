@@ -270,7 +270,9 @@ class Handshakes(msgspec.Struct, eq=False):
     def expire(self) -> None:
         """Close the connections whose clients have taken too long."""
         oldest = self._loop.time() - LIMITS.handshake_ms / 1000
-        self._end_late(deque(takewhile(lambda each: each.since <= oldest, self._all.values())))
+        self._end_late(
+            deque(takewhile(lambda pending: pending.since <= oldest, self._all.values()))
+        )
 
     def _end_late(self, late: deque[Handshake]) -> None:
         """Close the first of these connections that still waits for its client. The next iteration

@@ -254,7 +254,7 @@ class KafkaServer:
         """Close all connections with slow frames, and not only as many as are needed right now.
         Otherwise the waiting connections would be delayed again and again."""
         now = self.loop.time()
-        slow = [each for each in self.incomplete.values() if each.is_slow(now)]
+        slow = [sender for sender in self.incomplete.values() if sender.is_slow(now)]
         for connection in slow[:CUTS_AT_ONCE]:
             self.cut_off += 1
             connection.close()
@@ -266,7 +266,7 @@ class KafkaServer:
             self._relief_handle = None
 
     def _cut_off_readers(self) -> None:
-        by_size = sorted(self.connections.values(), key=lambda each: each.out_bytes)
+        by_size = sorted(self.connections.values(), key=lambda reader: reader.out_bytes)
         while self.reply_bytes > LIMITS.all_replies_bytes and by_size:
             self.cut_off += 1
             by_size.pop().close()

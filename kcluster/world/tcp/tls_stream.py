@@ -119,11 +119,11 @@ class TlsStream(WatchedSocket):
         size = 0
         try:
             while size < room:
-                found: int = self._tls.read(room - size, buffer[size:])  # type: ignore[assignment]
-                if not found:
+                count: int = self._tls.read(room - size, buffer[size:])  # type: ignore[assignment]
+                if not count:
                     self._has_ended = True
                     break
-                size += found
+                size += count
                 if size < room and not self._incoming.pending:
                     # Another call would say so, too, but with an exception.
                     self._is_ahead = False
@@ -160,14 +160,14 @@ class TlsStream(WatchedSocket):
 
     def send_some(self, parts: Parts, size_max: int) -> int:
         if not self._ciphertext:
-            found: list[memoryview] = []
+            views: list[memoryview] = []
             room = min(size_max, ENCRYPTED_BYTES)
             for part in parts:
                 if type(part) is FileRange or not room:
                     break
-                found.append(memoryview(part)[:room])  # type: ignore[arg-type]
-                room -= len(found[-1])
-            self._encrypt(found[0] if len(found) == 1 else memoryview(b"".join(found)))
+                views.append(memoryview(part)[:room])  # type: ignore[arg-type]
+                room -= len(views[-1])
+            self._encrypt(views[0] if len(views) == 1 else memoryview(b"".join(views)))
         sent = self._transmit(MORE if type(parts[-1]) is FileRange else 0)
         left = sent
         while left:

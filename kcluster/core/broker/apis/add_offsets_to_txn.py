@@ -48,10 +48,10 @@ def handle(
         if partition is None:
             respond(later, ErrorCode.COORDINATOR_NOT_AVAILABLE)
             return
-        place = {TopicPartition(OFFSETS_TOPIC, partition)}
+        partitions = {TopicPartition(OFFSETS_TOPIC, partition)}
 
         def act(now: Turn, shard: TransactionShard, waiting: TransactionalRequest) -> None:
-            shard.add_partitions(now, id, producer, place, waiting.done)
+            shard.add_partitions(now, id, producer, partitions, waiting.done)
 
         broker.transactional_requests.serve(call, later, id, FENCED_VERSION, act, respond)
 

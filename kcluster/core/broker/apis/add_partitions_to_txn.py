@@ -79,19 +79,21 @@ def handle(
 def _serve(
     broker: BrokerContext,
     call: Call,
-    asked: AddPartitionsToTxnTransaction,
+    transaction: AddPartitionsToTxnTransaction,
     turn: Turn,
     reply: Callable[[Turn, AddPartitionsToTxnResult], None],
 ) -> None:
     """Add partitions to one transaction, or verify that they are in it."""
-    id = asked.transactional_id
-    producer = Producer(asked.producer_id, asked.producer_epoch)
+    id = transaction.transactional_id
+    producer = Producer(transaction.producer_id, transaction.producer_epoch)
     partitions = {
-        TopicPartition(topic.name, index) for topic in asked.topics for index in topic.partitions
+        TopicPartition(topic.name, index)
+        for topic in transaction.topics
+        for index in topic.partitions
     }
 
     def respond(later: Turn, error_of: ErrorOf) -> None:
-        results = _results(asked.topics, error_of)
+        results = _results(transaction.topics, error_of)
         reply(later, AddPartitionsToTxnResult(transactional_id=id, topic_results=results))
 
     if not id:
@@ -106,7 +108,7 @@ def _serve(
 
     def act(later: Turn, shard: TransactionShard, waiting: TransactionalRequest) -> None:
         nonlocal added
-        if asked.verify_only:
+        if transaction.verify_only:
             added = shard.partitions_of(id, producer)
             waiting.done(later, ErrorCode.NONE)
         else:

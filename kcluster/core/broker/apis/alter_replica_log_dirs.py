@@ -35,9 +35,9 @@ def handle(
 ) -> AlterReplicaLogDirsResponse:
     log_dir = broker.state.files.volume().path
     results: dict[str, AlterReplicaLogDirTopicResult] = {}
-    for wanted in request.dirs:
-        is_here = wanted.path == log_dir
-        for topic in wanted.topics:
+    for directory in request.dirs:
+        is_here = directory.path == log_dir
+        for topic in directory.topics:
             result = results.setdefault(
                 topic.name, AlterReplicaLogDirTopicResult(topic_name=topic.name, partitions=[])
             )

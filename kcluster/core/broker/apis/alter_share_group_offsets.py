@@ -40,16 +40,16 @@ def handle(
         response.responses.append(topic_result)
         if topic is not None:
             topic_result.topic_id = TopicId(topic.id)
-        for each in asked.partitions:
-            result = AlterShareGroupOffsetsResponsePartition(each.partition_index)
+        for partition in asked.partitions:
+            result = AlterShareGroupOffsetsResponsePartition(partition.partition_index)
             topic_result.partitions.append(result)
-            if topic is None or each.partition_index not in topic.partitions:
+            if topic is None or partition.partition_index not in topic.partitions:
                 result.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            elif each.start_offset < NO_START:
+            elif partition.start_offset < NO_START:
                 result.error_code = ErrorCode.INVALID_REQUEST
-                result.error_message = f"The start offset {each.start_offset} is negative."
+                result.error_message = f"The start offset {partition.start_offset} is negative."
             else:
-                starts[topic_result.topic_id, each.partition_index] = each.start_offset
+                starts[topic_result.topic_id, partition.partition_index] = partition.start_offset
 
     def done(later: Turn, error: ErrorCode, message: str | None = None) -> None:
         refusal = AlterShareGroupOffsetsResponse(error_code=error, error_message=message)

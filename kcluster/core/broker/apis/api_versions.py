@@ -42,8 +42,8 @@ def handle(
 ) -> ApiVersionsResponse:
     version, state = call.header.api_version, broker.state
     if not state.apis[API_VERSIONS].serves(version):
-        own = _advertised([state.apis[API_VERSIONS]])
-        return ApiVersionsResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, api_keys=own)
+        ranges = _advertised([state.apis[API_VERSIONS]])
+        return ApiVersionsResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, api_keys=ranges)
     if version >= 3 and not (
         _SOFTWARE.match(request.client_software_name)
         and _SOFTWARE.match(request.client_software_version)

@@ -40,9 +40,9 @@ def handle(
             group = offsets.find_idle(table, request.group_id)
             stored_topics = group.states.topics
             response.responses = [
-                _result(broker, each.topic_name, stored_topics) for each in request.topics
+                _result(broker, topic.topic_name, stored_topics) for topic in request.topics
             ]
-            topics = {each.topic_id for each in response.responses if not each.error_code}
+            topics = {topic.topic_id for topic in response.responses if not topic.error_code}
             offsets.delete(table, group, topics, later, done)
         except ApiError as error:
             done(later, error.code, error.message)

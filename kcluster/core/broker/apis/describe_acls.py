@@ -35,7 +35,7 @@ def handle(
     if not broker.state.security.has_acls:
         return _refused(ErrorCode.SECURITY_DISABLED, NO_ACLS)
     try:
-        found = broker.state.image.acls.matching(filter_of(request))
+        matching = broker.state.image.acls.matching(filter_of(request))
     except ValueError as error:
         return _refused(ErrorCode.INVALID_REQUEST, f"The filter is invalid: {error}.")
     return DescribeAclsResponse(
@@ -56,7 +56,7 @@ def handle(
                 ],
             )
             for (resource, pattern, name), acls in itertools.groupby(
-                found, lambda acl: (acl.resource, acl.pattern, acl.name)
+                matching, lambda acl: (acl.resource, acl.pattern, acl.name)
             )
         ],
     )

@@ -72,7 +72,7 @@ def handle(
 ) -> DescribeConfigsResponse:
     # Each resource is described once, as in Kafka. Otherwise a small request that repeats a
     # resource would cause a huge response.
-    resources = {(each.resource_type, each.resource_name): each for each in request.resources}
+    resources = {(entry.resource_type, entry.resource_name): entry for entry in request.resources}
     return DescribeConfigsResponse(
         results=[_result(broker, request, resource) for resource in resources.values()]
     )
@@ -195,7 +195,7 @@ def _of_broker(broker: BrokerContext) -> Iterator[Described]:
     for name in dict.fromkeys([*names, *(name for layer in layers for name in layer)]):
         definition = described_definition(name)
         synonyms = broker_synonyms(broker, name)
-        value = next((_shown(definition, text) for own, text, _ in synonyms if own == name), None)
+        value = next((_shown(definition, text) for key, text, _ in synonyms if key == name), None)
         yield Described(
             definition, synonyms, value, not definition.is_dynamic or bool(definition.refused)
         )

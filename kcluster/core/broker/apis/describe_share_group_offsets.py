@@ -136,16 +136,18 @@ def _ask_for_ends(
 
     def with_responses(later: Turn, responses: list[ListOffsetsResponse | None]) -> None:
         ends = {
-            TopicPartition(topic.name, each.partition_index): each.offset
+            TopicPartition(topic.name, partition.partition_index): partition.offset
             for response in filter(None, responses)
             for topic in response.topics
-            for each in topic.partitions
-            if not each.error_code
+            for partition in topic.partitions
+            if not partition.error_code
         }
         done(later, ends)
 
     combined = CombinedResponse(turn, len(by_leader), with_responses)
     for number, (leader, topics) in enumerate(by_leader.items()):
-        listed = [ListOffsetsTopic(name=name, partitions=its) for name, its in topics.items()]
+        listed = [
+            ListOffsetsTopic(name=name, partitions=queries) for name, queries in topics.items()
+        ]
         request = ListOffsetsRequest(replica_id=-1, topics=listed)
         broker.bus_requests.send(turn, leader, request, combined.part(number))

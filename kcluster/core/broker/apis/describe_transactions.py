@@ -34,25 +34,25 @@ def _describe(broker: BrokerContext, id: str, turn: Turn) -> TransactionState:
     if not id:
         return TransactionState(error_code=ErrorCode.INVALID_REQUEST)
     try:
-        found = broker.transactions.find(id)
+        transaction = broker.transactions.find(id)
     except ApiError as error:
         return TransactionState(transactional_id=id, error_code=error.code)
-    if found is None:
+    if transaction is None:
         return TransactionState(
             transactional_id=id, error_code=ErrorCode.TRANSACTIONAL_ID_NOT_FOUND
         )
-    started_ms = found.started_ms
+    started_ms = transaction.started_ms
     if started_ms >= 0:
         started_ms -= turn.clock.ahead_ms  # clients compute the duration with the real time
     return TransactionState(
         transactional_id=id,
-        transaction_state=found.state.title,
-        transaction_timeout_ms=found.timeout_ms,
+        transaction_state=transaction.state.title,
+        transaction_timeout_ms=transaction.timeout_ms,
         transaction_start_time_ms=started_ms,
-        producer_id=found.producer.id,
-        producer_epoch=found.producer.epoch,
+        producer_id=transaction.producer.id,
+        producer_epoch=transaction.producer.epoch,
         topics=[
             TopicData(topic=topic, partitions=indexes)
-            for topic, indexes in by_topic(found.partitions).items()
+            for topic, indexes in by_topic(transaction.partitions).items()
         ],
     )

@@ -130,7 +130,7 @@ class DelayedFetch(Waiter):
         empty list: a `FetchAttempt` has to decide."""
         replicas = self.broker.state.replicas
         is_committed = self.request.isolation_level == READ_COMMITTED
-        found: list[LeaderState] = []
+        leaders: list[LeaderState] = []
         for name, topic in self.targets:
             for wanted in topic.partitions:
                 replica = replicas.get((name, wanted.partition))  # type: ignore[call-overload]
@@ -146,8 +146,8 @@ class DelayedFetch(Waiter):
                 upto = log.last_stable_offset if is_committed else log.high_watermark
                 if wanted.fetch_offset != upto:
                     return []
-                found.append(replica.leader)
-        return found
+                leaders.append(replica.leader)
+        return leaders
 
     def wake(self) -> None:
         self.broker.pending_work.wake(self)
@@ -437,8 +437,8 @@ class Reading:
             part.records = result.spans
             if is_committed:
                 part.aborted_transactions = [
-                    AbortedTransaction(producer_id=each.producer_id, first_offset=each.first_offset)
-                    for each in replica.log.aborted_transactions(offset, result.next_offset)
+                    AbortedTransaction(producer_id=txn.producer_id, first_offset=txn.first_offset)
+                    for txn in replica.log.aborted_transactions(offset, result.next_offset)
                 ]
             self.size += result.size
             self._found.append((name, result.size))

@@ -49,21 +49,21 @@ def handle(broker: BrokerContext, call: Call, request: FindCoordinatorRequest, t
     def respond(later: Turn) -> None:
         if topic is None:
             refusal = f"coordinators of type {request.key_type} are not supported"
-            found = [_missing(key, ErrorCode.INVALID_REQUEST, refusal) for key in keys]
+            coordinators = [_missing(key, ErrorCode.INVALID_REQUEST, refusal) for key in keys]
         else:
-            found = [_find(broker, call, topic, key) for key in keys]
+            coordinators = [_find(broker, call, topic, key) for key in keys]
         if is_batched:
-            call.respond(later, FindCoordinatorResponse(coordinators=found))
+            call.respond(later, FindCoordinatorResponse(coordinators=coordinators))
             return
-        [one] = found
+        [coordinator] = coordinators
         call.respond(
             later,
             FindCoordinatorResponse(
-                error_code=one.error_code,
-                error_message=one.error_message,
-                node_id=one.node_id,
-                host=one.host,
-                port=one.port,
+                error_code=coordinator.error_code,
+                error_message=coordinator.error_message,
+                node_id=coordinator.node_id,
+                host=coordinator.host,
+                port=coordinator.port,
             ),
         )
 

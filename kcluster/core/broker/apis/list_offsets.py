@@ -73,7 +73,9 @@ def handle(
                     _partition(broker, version, topic.name, wanted, request.isolation_level)
                     if counts[topic.name, wanted.partition_index] == 1
                     else _asked_twice(wanted)
-                    for wanted in {each.partition_index: each for each in topic.partitions}.values()
+                    for wanted in {
+                        query.partition_index: query for query in topic.partitions
+                    }.values()
                 ],
             )
             for topic in request.topics

@@ -32,13 +32,13 @@ def handle(
     asked: dict[str, Collection[int]] = {name: image.partitions for name, image in topics.items()}
     if request.topics is not None:
         asked = {topic.name: topic.partition_indexes for topic in request.topics}
-    found = []
+    ongoing = []
     for name, indexes in sorted(asked.items()):
         if name in topics:
             partitions = _ongoing(topics[name], indexes)
             if partitions:
-                found.append(OngoingTopicReassignment(name=name, partitions=partitions))
-    return ListPartitionReassignmentsResponse(error_message=None, topics=found)
+                ongoing.append(OngoingTopicReassignment(name=name, partitions=partitions))
+    return ListPartitionReassignmentsResponse(error_message=None, topics=ongoing)
 
 
 def _ongoing(topic: TopicImage, indexes: Iterable[int]) -> list[OngoingPartitionReassignment]:

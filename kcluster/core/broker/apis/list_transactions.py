@@ -43,13 +43,13 @@ def handle(
             transaction_states=[
                 TransactionState(
                     transactional_id=id,
-                    producer_id=found.producer.id,
-                    transaction_state=found.state.title,
+                    producer_id=transaction.producer.id,
+                    transaction_state=transaction.state.title,
                 )
-                for id, found in listed.items()
-                if (not states or found.state.title in states)
-                and (not producers or found.producer.id in producers)
-                and (request.duration_filter < 0 or found.started_ms < began_before_ms)
+                for id, transaction in listed.items()
+                if (not states or transaction.state.title in states)
+                and (not producers or transaction.producer.id in producers)
+                and (request.duration_filter < 0 or transaction.started_ms < began_before_ms)
             ],
         )
     except ApiError as error:

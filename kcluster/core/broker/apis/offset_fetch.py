@@ -60,8 +60,8 @@ def handle(broker: BrokerContext, call: Call, request: OffsetFetchRequest, turn:
         group_id = wanted.group_id
         commits.check_fetch(shard, group_id, wanted.member_id, wanted.member_epoch)
         if wanted.topics is None:
-            found = commits.fetch_all(shard, group_id, is_stable=is_stable)
-            topics = _all(broker, by_id, found)
+            committed = commits.fetch_all(shard, group_id, is_stable=is_stable)
+            topics = _all(broker, by_id, committed)
         else:
             named = [
                 (names.get(topic.topic_id) if by_id else topic.name, topic)
@@ -163,16 +163,16 @@ def _old_response(
 ) -> OffsetFetchResponse:
     """The response with the result for the only group. The partitions of all versions have the
     same fields. Version 1 has no error for the whole group, so each partition gets it."""
-    found = [(topic.name, topic.partitions) for topic in group.topics]
+    results = [(topic.name, topic.partitions) for topic in group.topics]
     error = ErrorCode(group.error_code)
     if error and version < TOP_LEVEL_ERROR_VERSION:
-        found = [
+        results = [
             (topic.name, [_partition(index, NOTHING, error) for index in topic.partition_indexes])
             for topic in request.topics or ()
         ]
         error = ErrorCode.NONE
     topics = [
         OffsetFetchResponseTopic(name, [OffsetFetchResponsePartition(*astuple(p)) for p in parts])
-        for name, parts in found
+        for name, parts in results
     ]
     return OffsetFetchResponse(topics=topics, error_code=error)

@@ -50,7 +50,7 @@ def handle(
             data.current_leader = responses.add(part, data, data.error_code)
         response = ShareAcknowledgeResponse(
             acquisition_lock_timeout_ms=shares.settings_of(session.group_id).lock_duration_ms,
-            responses=[ShareAcknowledgeTopicResponse(*each) for each in responses.topics.items()],
+            responses=[ShareAcknowledgeTopicResponse(*topic) for topic in responses.topics.items()],
             node_endpoints=responses.endpoints(call.connection),
         )
         call.respond(later, response)

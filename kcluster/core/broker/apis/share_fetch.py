@@ -37,7 +37,7 @@ RECORD_LIMIT: Final = 1
 def handle(broker: BrokerContext, call: Call, request: ShareFetchRequest, turn: Turn) -> None:
     shares, epoch = broker.shares, request.share_session_epoch
     named = acknowledging.batches_in(request)
-    batches = {part: its for part, its in named.items() if its}
+    batches = {part: acks for part, acks in named.items() if acks}
     try:
         _check(request, has_acknowledgements=bool(batches))
         session = shares.session_of(
@@ -112,6 +112,6 @@ def _response(
         )
     return ShareFetchResponse(
         acquisition_lock_timeout_ms=broker.shares.settings_of(session.group_id).lock_duration_ms,
-        responses=[ShareFetchableTopicResponse(*each) for each in responses.topics.items()],
+        responses=[ShareFetchableTopicResponse(*topic) for topic in responses.topics.items()],
         node_endpoints=responses.endpoints(call.connection),
     )

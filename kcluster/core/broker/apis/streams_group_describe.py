@@ -95,13 +95,13 @@ def _topology(group: StreamsGroup, image: ClusterImage) -> Topology:
 
     subtopologies = [
         Subtopology(
-            each.subtopology_id,
-            each.source_topics,
-            each.repartition_sink_topics,
-            counted(each.state_changelog_topics),
-            counted(each.repartition_source_topics),
+            sub.subtopology_id,
+            sub.source_topics,
+            sub.repartition_sink_topics,
+            counted(sub.state_changelog_topics),
+            counted(sub.repartition_source_topics),
         )
-        for each in stored.subtopologies
+        for sub in stored.subtopologies
     ]
     return Topology(stored.epoch, subtopologies)
 
@@ -121,7 +121,7 @@ def _member(group: StreamsGroup, member: ConsumerMember) -> Member:
         topology_epoch=terms.topology_epoch,
         process_id=terms.process_id,
         user_endpoint=terms.endpoint and Endpoint(*terms.endpoint),
-        client_tags=[KeyValue(*each) for each in terms.tags],
+        client_tags=[KeyValue(*tag) for tag in terms.tags],
         task_offsets=listed(group.task_offsets),
         task_end_offsets=listed(group.task_end_offsets),
         assignment=Assignment(*task_lists(member.assigned)),

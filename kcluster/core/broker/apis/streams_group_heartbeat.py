@@ -101,7 +101,7 @@ def _check_topics(
     broker: BrokerContext, call: Call, subtopologies: list[Subtopology], turn: Turn
 ) -> None:
     """Raises ApiError unless the member may use the topics of its topology (`KafkaApis`)."""
-    sinks = (name for each in subtopologies for name in each.repartition_sink_topics)
+    sinks = (name for sub in subtopologies for name in sub.repartition_sink_topics)
     names = sorted(topology.required_topics(subtopologies).union(sinks))
     problem = ""
     if len(call.body) > REQUEST_BYTES:
@@ -131,16 +131,16 @@ def _create_topics(broker: BrokerContext, call: Call, group: StreamsGroup, turn:
 
     def created(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:
         failures = [
-            f"{each.name} ({each.error_message or ErrorCode(each.error_code).name})"
-            for each in results
-            if each.error_code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
+            f"{topic.name} ({topic.error_message or ErrorCode(topic.error_code).name})"
+            for topic in results
+            if topic.error_code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
         ]
         more = f" and {len(failures) - 3} more" if len(failures) > 3 else ""
         text = error.name if error else ", ".join(failures[:3]) + more
         group.creation_failure = text and f"Creation failed: {text[:TEXT_MAX]}"
 
     missing = group.configured(broker.state.image).missing
-    if denied := _denied(broker, call, CREATES_TOPICS, [each.name for each in missing], turn):
+    if denied := _denied(broker, call, CREATES_TOPICS, [topic.name for topic in missing], turn):
         return f"Unauthorized to CREATE on topics {', '.join(denied)[:TEXT_MAX]}"
     if missing and turn.now_ms >= group.creates_again_ms:
         group.creates_again_ms = turn.now_ms + CREATION_MS

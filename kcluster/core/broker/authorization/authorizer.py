@@ -339,8 +339,8 @@ def _is_list(request: type[Message], path: str) -> bool:
 @functools.cache
 def _field_of(request: type[Message], path: str) -> Field | None:
     """The field of the request with this name, or with the first name of a path."""
-    [*found] = (each for each in fields_of(request) if each.name == path.partition(".")[0])
-    return found[0] if found else None
+    [*matches] = (field for field in fields_of(request) if field.name == path.partition(".")[0])
+    return matches[0] if matches else None
 
 
 @functools.cache
@@ -348,9 +348,9 @@ def _operation_fields(response: type[Message]) -> list[tuple[str, str]]:
     """Return the authorized-operations fields of a response class, as (name of the list whose
     elements have the field, name of the field). The first is empty for a field of the response
     itself."""
-    found = [("", name) for name in response.__struct_fields__ if name in _OPERATIONS]
+    paths = [("", name) for name in response.__struct_fields__ if name in _OPERATIONS]
     for field in fields_of(response):
         if field.is_array and isinstance(field.type, type):
             names = field.type.__struct_fields__
-            found += [(field.name, name) for name in names if name in _OPERATIONS]
-    return found
+            paths += [(field.name, name) for name in names if name in _OPERATIONS]
+    return paths

@@ -86,7 +86,7 @@ class ClientAuthorization:
         """What the client may do with a resource, as a bit field over Kafka's codes (KIP-430)."""
         if resource == Resource.CLUSTER and not self.may(Operation.DESCRIBE, resource, name):
             return 0
-        return sum(1 << each for each in OPERATIONS[resource] if self.may(each, resource, name))
+        return sum(1 << op for op in OPERATIONS[resource] if self.may(op, resource, name))
 
     def name_of(self, thing: Any) -> str | None:
         """Return the name of the resource that an item refers to. A topic id is resolved to its
@@ -122,6 +122,6 @@ def _topics_within(thing: Struct) -> Iterator[str]:
             yield from value
         elif field in ("repartition_source_topics", "state_changelog_topics"):
             yield from (topic.name for topic in value)
-        for each in value if isinstance(value, list) else [value]:
-            if isinstance(each, Struct):
-                yield from _topics_within(each)
+        for child in value if isinstance(value, list) else [value]:
+            if isinstance(child, Struct):
+                yield from _topics_within(child)

@@ -81,12 +81,12 @@ def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn
     if not log.log_start_offset <= offset < upto:
         return False
     try:
-        found = log.read(offset, template.max_bytes, upto, skips_empty=True)
+        result = log.read(offset, template.max_bytes, upto, skips_empty=True)
     except CorruptLogError as error:
         broker.pending_work.damaged(replica, error)
         return False
-    if found.size < max(template.min_bytes, 1) or (
-        template.is_committed and log.aborted_transactions(offset, found.next_offset)
+    if result.size < max(template.min_bytes, 1) or (
+        template.is_committed and log.aborted_transactions(offset, result.next_offset)
     ):
         return False
     [correlation_id] = SIZE.unpack_from(frame, KIND.stop)
@@ -99,9 +99,9 @@ def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn
         cached.sent((log.high_watermark, log.log_start_offset), rotates=True)
     turn.reply(
         connection.number,
-        template.encode_response(correlation_id, session_id, numbers, found.spans, found.size),
+        template.encode_response(correlation_id, session_id, numbers, result.spans, result.size),
     )
-    broker.traffic.read(replica.tp.topic, found.size)
+    broker.traffic.read(replica.tp.topic, result.size)
     return True
 
 

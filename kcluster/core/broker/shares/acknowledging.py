@@ -35,12 +35,12 @@ def batches_in(
     request: ShareFetchRequest | ShareAcknowledgeRequest,
 ) -> dict[Part, list[AcknowledgementBatch]]:
     """The acknowledgements of each partition that the request names."""
-    found: dict[Part, list[AcknowledgementBatch]] = {}
+    batches: dict[Part, list[AcknowledgementBatch]] = {}
     for topic in request.topics:
-        for each in topic.partitions:
-            part = topic.topic_id, each.partition_index
-            found.setdefault(part, []).extend(each.acknowledgement_batches)
-    return found
+        for partition in topic.partitions:
+            part = topic.topic_id, partition.partition_index
+            batches.setdefault(part, []).extend(partition.acknowledgement_batches)
+    return batches
 
 
 def acknowledge(

@@ -52,7 +52,7 @@ class Originals:
             self._records = {}
             try:
                 for records, size in read_sized_parts(batch, 0, self._max_bytes):
-                    self._records.update((each.offset, each) for each in records)
+                    self._records.update((record.offset, record) for record in records)
                     self.read_bytes += max(size - len(batch), 0)
             except RemoteProtocolError:
                 self._records = {}

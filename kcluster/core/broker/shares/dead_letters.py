@@ -108,8 +108,8 @@ class DeadLetters:
         return objection(topic, is_enabled, self._state.settings.text)
 
     def _setting(self, topic: str, name: str) -> str:
-        own = self._state.image.overrides(TOPIC_RESOURCE, topic)
-        return self._state.settings.topic_text(name, own)
+        overrides = self._state.image.overrides(TOPIC_RESOURCE, topic)
+        return self._state.settings.topic_text(name, overrides)
 
     def _create(self, turn: Turn, letters: Letters) -> None:
         def responded(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:

@@ -132,7 +132,7 @@ class DelayedShareFetch(Waiter):
                 if partition.is_failing:
                     continue
                 is_confirming = True
-            missing -= sum(each.end - each.first for each in free)
+            missing -= sum(run.end - run.first for run in free)
         return ready, is_confirming
 
     def _watch(self, partition: SharePartition) -> None:

@@ -99,8 +99,8 @@ class InFlight:
         self.ranges: list[Range] = []
         """They cover all offsets from `start` to `end`, in order."""
         for batch in stored:
-            for each in self.within(batch.first_offset, batch.last_offset + 1):
-                each.state, each.count = DeliveryState(batch.delivery_state), batch.delivery_count
+            for run in self.within(batch.first_offset, batch.last_offset + 1):
+                run.state, run.count = DeliveryState(batch.delivery_state), batch.delivery_count
 
     @property
     def end(self) -> int:
@@ -110,19 +110,19 @@ class InFlight:
         """The batches of a snapshot. Locks are not stored, so acquired records are available there,
         and their present delivery does not count."""
         batches = []
-        for each in self.ranges:
-            state, count = each.state, each.count
+        for run in self.ranges:
+            state, count = run.state, run.count
             if state is ACQUIRED:
                 state, count = AVAILABLE, count - 1
             if count or state is not AVAILABLE:
-                batches.append(StateBatch(each.first, each.end - 1, state, count))
+                batches.append(StateBatch(run.first, run.end - 1, state, count))
         return batches
 
     def free(self, upto: int) -> Iterator[Free]:
         """The records below `upto` that are available or were never delivered, in order."""
-        for each in self.ranges:
-            if each.state is AVAILABLE and each.first < upto:
-                yield Free(each.first, min(each.end, upto), each.count, each.whole)
+        for run in self.ranges:
+            if run.state is AVAILABLE and run.first < upto:
+                yield Free(run.first, min(run.end, upto), run.count, run.whole)
         if self.end < upto:
             yield Free(self.end, upto, 0)
 
@@ -131,11 +131,11 @@ class InFlight:
         the delivery count decides, as in Kafka's `SharePartition.maybeResumeDlqArchiving`."""
         return [
             Archiving(
-                each.first, each.end, each.count,
-                each.count < delivery_limit if each.is_rejected is None else each.is_rejected,
+                run.first, run.end, run.count,
+                run.count < delivery_limit if run.is_rejected is None else run.is_rejected,
             )
-            for each in self.ranges
-            if each.state is ARCHIVING and each.since < before
+            for run in self.ranges
+            if run.state is ARCHIVING and run.since < before
         ]  # fmt: skip
 
     def is_held(self, first: int, end: int, holder: Holder) -> bool:
@@ -143,7 +143,7 @@ class InFlight:
         if end > self.end:
             return False
         return all(
-            each.lock is not None and each.lock.holder is holder for each in self.within(first, end)
+            run.lock is not None and run.lock.holder is holder for run in self.within(first, end)
         )
 
     def within(self, first: int, end: int) -> list[Range]:
@@ -158,31 +158,31 @@ class InFlight:
     def _split(self, offset: int) -> int:
         """Let a range begin at this offset, unless it is the end. Returns its index."""
         index = bisect_right(self.ranges, offset, key=_FIRST) - 1
-        found = self.ranges[index]
-        if offset == found.first:
+        run = self.ranges[index]
+        if offset == run.first:
             return index
-        if offset < found.end:
-            if found.count:
-                found.whole = max(found.whole, found.end - found.first)
-            self.ranges.insert(index + 1, msgspec.structs.replace(found, first=offset))
-            found.end = offset
+        if offset < run.end:
+            if run.count:
+                run.whole = max(run.whole, run.end - run.first)
+            self.ranges.insert(index + 1, msgspec.structs.replace(run, first=offset))
+            run.end = offset
         return index + 1
 
     def tidy(self) -> None:
         """Move the start past final records, and join equal ranges. Archiving ones stay apart,
         because each has its own cause and moment."""
         joined: list[Range] = []
-        for each in self.ranges:
+        for run in self.ranges:
             if not joined:
-                if each.state in FINAL:
-                    self.start = each.end
+                if run.state in FINAL:
+                    self.start = run.end
                     continue
-            elif each.state is not ARCHIVING:
+            elif run.state is not ARCHIVING:
                 last = joined[-1]
-                if last.state is each.state and last.count == each.count and last.lock is each.lock:
-                    last.end, last.whole = each.end, max(last.whole, each.whole)
+                if last.state is run.state and last.count == run.count and last.lock is run.lock:
+                    last.end, last.whole = run.end, max(last.whole, run.whole)
                     continue
-            joined.append(each)
+            joined.append(run)
         self.ranges = joined
 
     def cut(self, end: int) -> None:

@@ -208,7 +208,7 @@ class SharePartition:
             return []
         log_start = self.replica.log.log_start_offset
         if flight.start < log_start:
-            self._archive([(each.first, each.end) for each in flight.free(log_start)])
+            self._archive([(run.first, run.end) for run in flight.free(log_start)])
         return list(flight.free(min(self._readable_end(), self.window_end(flight))))
 
     def window_end(self, flight: InFlight) -> int:
@@ -230,8 +230,8 @@ class SharePartition:
             start = self._readable_end()
             if settings.begins_ago_ms is not None:
                 timestamp = ages.timestamp_at(log, turn, turn.wall_ms - settings.begins_ago_ms)
-                found = log.offset_for_timestamp(max(timestamp, 0))
-                start = min(start, found[0]) if found is not None else start
+                match = log.offset_for_timestamp(max(timestamp, 0))
+                start = min(start, match[0]) if match is not None else start
         self.flight = InFlight(start)
         self._doubted = self._change()
 
@@ -260,29 +260,29 @@ class SharePartition:
         """Lock some of the `free` records for a member. Raises CorruptLogError."""
         flight, log = self.flight, self.replica.log
         assert flight is not None
-        found = select(log, free, flight.end, wanted, self.settings)
+        selected = select(log, free, flight.end, wanted, self.settings)
         spans = [
             span
-            for first, end in found.batches
-            for span in log.read(max(first, log.log_start_offset), found.size, end).spans
+            for first, end in selected.batches
+            for span in log.read(max(first, log.log_start_offset), selected.size, end).spans
         ]
         acquired = []
-        if found.acquired:
+        if selected.acquired:
             lock = self._new_lock(holder, turn)
-            for first, end in found.acquired:
-                for each in flight.within(first, end):
-                    each.state, each.count, each.lock = ACQUIRED, each.count + 1, lock
-                    acquired.append(AcquiredRecords(each.first, each.end - 1, each.count))
-            lock.records = found.records
-        self._archive(found.skipped)
-        return Delivery(acquired, spans, found.records, found.size)
+            for first, end in selected.acquired:
+                for run in flight.within(first, end):
+                    run.state, run.count, run.lock = ACQUIRED, run.count + 1, lock
+                    acquired.append(AcquiredRecords(run.first, run.end - 1, run.count))
+            lock.records = selected.records
+        self._archive(selected.skipped)
+        return Delivery(acquired, spans, selected.records, selected.size)
 
     def _archive(self, offsets: Sequence[tuple[int, int]]) -> None:
         """Archive records that no member holds."""
         assert self.flight is not None
         for first, end in offsets:
-            for each in self.flight.within(first, end):
-                each.state = ARCHIVED
+            for run in self.flight.within(first, end):
+                run.state = ARCHIVED
         if offsets:
             self._change()
 
@@ -296,19 +296,19 @@ class SharePartition:
             raise ApiError(ErrorCode.INVALID_RECORD_STATE, "The member does not hold the records.")
         renewed: Lock | None = None
         for first, end, kind in runs:
-            for each in flight.within(first, end):
+            for held in flight.within(first, end):
                 if kind == AcknowledgeType.RENEW:
-                    self._unlock(each, ACQUIRED)
-                    each.lock = renewed = renewed or self._new_lock(holder, turn)
-                    renewed.records += each.end - each.first
+                    self._unlock(held, ACQUIRED)
+                    held.lock = renewed = renewed or self._new_lock(holder, turn)
+                    renewed.records += held.end - held.first
                 elif kind == AcknowledgeType.ACCEPT:
-                    self._unlock(each, ACKNOWLEDGED)
+                    self._unlock(held, ACKNOWLEDGED)
                 elif kind == AcknowledgeType.GAP:
-                    self._unlock(each, ARCHIVED)
+                    self._unlock(held, ARCHIVED)
                 else:
                     is_rejected = kind == AcknowledgeType.REJECT
                     self._return(
-                        each, Returned.REJECTED if is_rejected else Returned.RELEASED, turn
+                        held, Returned.REJECTED if is_rejected else Returned.RELEASED, turn
                     )
         if all(run.kind == AcknowledgeType.RENEW for run in runs):
             flight.tidy()
@@ -320,7 +320,7 @@ class SharePartition:
 
     def _locks(self) -> dict[Lock, None]:
         ranges = self.flight.ranges if self.flight is not None else ()
-        return {each.lock: None for each in ranges if each.lock is not None}
+        return {run.lock: None for run in ranges if run.lock is not None}
 
     def _new_lock(self, holder: Holder, turn: Turn) -> Lock:
         duration_ms = self.settings.lock_duration_ms
@@ -336,9 +336,9 @@ class SharePartition:
     def give_back(self, lock: Lock, cause: str, turn: Turn) -> None:
         """End a lock whose records the member has not acknowledged (SHR-4, SHR-9)."""
         assert self.flight is not None
-        for each in self.flight.ranges:
-            if each.lock is lock:
-                self._return(each, cause, turn)
+        for run in self.flight.ranges:
+            if run.lock is lock:
+                self._return(run, cause, turn)
         self._change()
 
     def _return(self, held: Range, cause: str, turn: Turn) -> None:
@@ -418,7 +418,7 @@ class SharePartition:
             snapshot_epoch=(self._snapshot.snapshot_epoch + 1) % SNAPSHOT_EPOCHS,
             start_offset=flight.start,
             delivery_complete_count=sum(
-                each.end - each.first for each in flight.ranges if each.state in FINAL
+                run.end - run.first for run in flight.ranges if run.state in FINAL
             ),
             state_batches=flight.stored(),
             writer_epoch=epoch if is_of_this_log else self._snapshot.writer_epoch,
@@ -445,7 +445,7 @@ class SharePartition:
         elif self.flight is not None:
             # The write may still arrive. It is outdated only when a later one has succeeded.
             self._changed = max(self._changed, moment)
-            self._commits = [each for each in self._commits if each[1].done is not None]
+            self._commits = [entry for entry in self._commits if entry[1].done is not None]
         # A failed read is only repeated for fetches that still wait, and ask for it.
         if self._changed > self._confirmed or (not error and self._awaited > moment):
             self._context.pending_work.wake(self)

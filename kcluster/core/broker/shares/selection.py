@@ -53,10 +53,10 @@ def select(
 ) -> Selection:
     """Choose among the `free` records, the oldest first. Records from `known_end` on have never
     been in flight. Raises CorruptLogError."""
-    found = Selection()
+    selected = Selection()
     for first, end, deliveries, whole in free:
         most = limit_redeliveries(deliveries, max(whole, end - first), settings.delivery_limit)
-        if most and found.records:
+        if most and selected.records:
             break
         limit = min(wanted.records, most or wanted.records)
         aborted = log.aborted_transactions(first, end) if settings.is_read_committed else ()
@@ -65,23 +65,23 @@ def select(
             low, high = max(base, first), min(after, end)
             if is_void(header, aborted):
                 # An empty batch may stand for millions of offsets, which are skipped at once.
-                _add(found.skipped, low, after if low >= known_end else high)
+                _add(selected.skipped, low, after if low >= known_end else high)
                 continue
-            if not found.batches or found.batches[-1][1] < after:
-                size = found.size + size_of(header)
-                if size > wanted.size and (found.size or not wanted.is_first):
-                    return found
-                found.size = size
-                _add(found.batches, base, after)
+            if not selected.batches or selected.batches[-1][1] < after:
+                size = selected.size + size_of(header)
+                if size > wanted.size and (selected.size or not wanted.is_first):
+                    return selected
+                selected.size = size
+                _add(selected.batches, base, after)
             if most or wanted.is_strict:
-                high = min(high, low + limit - found.records)
-            _add(found.acquired, low, high)
-            found.records += high - low
-            if found.records >= limit:
-                return found
-        if most and found.records:
+                high = min(high, low + limit - selected.records)
+            _add(selected.acquired, low, high)
+            selected.records += high - low
+            if selected.records >= limit:
+                return selected
+        if most and selected.records:
             break
-    return found
+    return selected
 
 
 def limit_redeliveries(deliveries: int, count: int, limit: int) -> int:
@@ -105,9 +105,9 @@ def is_void(header: Header, aborted: Sequence[AbortedTransaction]) -> bool:
     if attributes & CONTROL or not header[Field.RECORD_COUNT]:
         return True
     return bool(attributes & TRANSACTIONAL) and any(
-        each.producer_id == header[Field.PRODUCER_ID]
-        and each.first_offset <= header[Field.BASE_OFFSET] < each.last_offset
-        for each in aborted
+        txn.producer_id == header[Field.PRODUCER_ID]
+        and txn.first_offset <= header[Field.BASE_OFFSET] < txn.last_offset
+        for txn in aborted
     )
 
 

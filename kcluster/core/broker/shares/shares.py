@@ -88,12 +88,12 @@ class Shares:
         self.states.ask_all(turn, commands, done)
 
     def settings_of(self, group_id: str) -> ShareSettings:
-        own = self.state.image.configs.get((GROUP_RESOURCE, group_id))
-        name = group_id if own else None
-        found = self._settings.get(name)
-        if found is None:
-            found = self._settings[name] = settings_of(self.state.settings, own or {})
-        return found
+        overrides = self.state.image.configs.get((GROUP_RESOURCE, group_id))
+        name = group_id if overrides else None
+        settings = self._settings.get(name)
+        if settings is None:
+            settings = self._settings[name] = settings_of(self.state.settings, overrides or {})
+        return settings
 
     def settings_changed(self) -> None:
         self._settings.clear()
@@ -190,7 +190,7 @@ class Shares:
         self.forget(session, list(session.partitions))
 
     def disconnected(self, number: int, turn: Turn) -> None:
-        for session in [each for each in self.sessions.values() if each.connection == number]:
+        for session in [other for other in self.sessions.values() if other.connection == number]:
             self.close(session, turn)
 
     # --- share-partitions -----------------------------------------------------------------
@@ -256,9 +256,9 @@ class Shares:
             return group_id in (None, key.group) and key.topic_id in names
 
         flights = [
-            (each.key, each.flight, True)
-            for each in self.all_partitions()
-            if each.flight is not None and is_wanted(each.key)
+            (partition.key, partition.flight, True)
+            for partition in self.all_partitions()
+            if partition.flight is not None and is_wanted(partition.key)
         ]
         flights += [
             (key, InFlight(stored.start_offset, stored.state_batches), False)

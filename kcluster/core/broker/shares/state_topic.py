@@ -175,7 +175,9 @@ class StateTopic(CoordinatorTopic[ShareStateShard]):
         if shard is None or not self._state.may_serve:
             refuse(turn, ErrorCode.NOT_COORDINATOR)
         else:
-            shard.serve(turn, lambda later, its: its.carry_out(later, commands, respond), refuse)
+            shard.serve(
+                turn, lambda later, loaded: loaded.carry_out(later, commands, respond), refuse
+            )
 
     def forget_deleted_topics(self, turn: Turn) -> None:
         for shard in self.shards.values():

@@ -29,7 +29,7 @@ def describe(
     described = []
     room = RANGES_MAX
     for key, flight, is_live in flights:
-        ranges = [_range(each, turn) for each in flight.ranges[: max(room, FIRST_RANGES)]]
+        ranges = [_range(run, turn) for run in flight.ranges[: max(room, FIRST_RANGES)]]
         room -= len(ranges)
         settings = settings_of(key.group)
         described.append(
@@ -41,10 +41,10 @@ def describe(
     return described
 
 
-def _range(each: Range, turn: Turn) -> ShareRange:
-    fields = each.first, each.end - 1, each.state.name.lower(), each.count
-    if each.lock is None:
+def _range(run: Range, turn: Turn) -> ShareRange:
+    fields = run.first, run.end - 1, run.state.name.lower(), run.count
+    if run.lock is None:
         return ShareRange(*fields)
-    holder = each.lock.holder
-    left_ms = max(each.lock.until_ms - turn.now_ms, 0)
+    holder = run.lock.holder
+    left_ms = max(run.lock.until_ms - turn.now_ms, 0)
     return ShareRange(*fields, holder.member_id, holder.client_id, left_ms)

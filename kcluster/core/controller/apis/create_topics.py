@@ -101,8 +101,8 @@ def _create(
 def _configs(context: DecisionContext, topic: CreatableTopic) -> dict[str, str]:
     """Validate and return the settings of the new topic. When the request has a setting twice, its
     last value is used."""
-    given = {entry.name: entry.value for entry in topic.configs}
-    nulls = [name for name, value in given.items() if value is None]
+    requested = {entry.name: entry.value for entry in topic.configs}
+    nulls = [name for name, value in requested.items() if value is None]
     if nulls:
         raise ApiError(
             ErrorCode.INVALID_CONFIG,
@@ -110,7 +110,7 @@ def _configs(context: DecisionContext, topic: CreatableTopic) -> dict[str, str]:
         )
     configs = {
         name: check_config(context.settings, TOPIC_RESOURCE, topic.name, name, value or "")
-        for name, value in given.items()
+        for name, value in requested.items()
     }
     check_together(context.settings, TOPIC_RESOURCE, configs)
     return configs

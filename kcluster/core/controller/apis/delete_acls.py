@@ -27,17 +27,17 @@ def decide(
 
 def _delete(context: DecisionContext, asked: DeleteAclsFilter) -> DeleteAclsFilterResult:
     try:
-        found = context.image.acls.matching(filter_of(asked))
+        acls = context.image.acls.matching(filter_of(asked))
     except ValueError as error:
         return DeleteAclsFilterResult(
             error_code=ErrorCode.INVALID_REQUEST,
             error_message=f"The filter is invalid: {error}.",
             matching_acls=[],
         )
-    for acl in found:
+    for acl in acls:
         context.decision.add(r.AclDeleted(acl))
     return DeleteAclsFilterResult(
-        error_message=None, matching_acls=[_described(acl) for acl in found]
+        error_message=None, matching_acls=[_described(acl) for acl in acls]
     )
 
 

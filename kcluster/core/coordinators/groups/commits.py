@@ -196,13 +196,13 @@ def fetch(
     if offsets is None:
         return {}
     high_watermark = shard.log.high_watermark
-    found = {
+    entries = {
         partition: UNSTABLE
         if is_stable and offsets.is_unstable(partition, high_watermark)
         else offsets.settle(partition, high_watermark)
         for partition in partitions
     }
-    return {partition: entry for partition, entry in found.items() if entry is not None}
+    return {partition: entry for partition, entry in entries.items() if entry is not None}
 
 
 def fetch_all(

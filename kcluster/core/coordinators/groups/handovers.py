@@ -152,16 +152,16 @@ class Handovers:
         numbers: dict[tuple[Stop, str], list[int]] = {}
         for (topic, number), stop in moved.items():
             numbers.setdefault((stop, topic), []).append(number)
-        for (stop, topic), found in sorted(numbers.items()):
+        for (stop, topic), indexes in sorted(numbers.items()):
             self._moves += 1
             if self._moves > MOVES_MAX:
-                self._unlisted += len(found)
+                self._unlisted += len(indexes)
                 continue
             unread_ms = -1 if stop is NEVER_READ else turn.now_ms - stop.at_ms
-            listed = sorted(found)[:NUMBERS_MAX]
+            listed = sorted(indexes)[:NUMBERS_MAX]
             turn.trace(
                 traces.PartitionsMoved(
-                    self._group, stop.member, to_member, traces.clipped(topic), listed, len(found),
+                    self._group, stop.member, to_member, traces.clipped(topic), listed, len(indexes),
                     unread_ms,
                 )
             )  # fmt: skip

@@ -70,7 +70,7 @@ def join(
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     # Requests of version 0 have no rebalance timeout; the session timeout is used instead.
     rebalance_ms = request.rebalance_timeout_ms if request.rebalance_timeout_ms >= 0 else session_ms
-    protocols = tuple((each.name, bytes(each.metadata)) for each in request.protocols)
+    protocols = tuple((protocol.name, bytes(protocol.metadata)) for protocol in request.protocols)
     terms = Terms(client_id, client_host, session_ms, rebalance_ms, protocols)
     consumer_group = shard.find_any(request.group_id)
     if isinstance(consumer_group, ConsumerGroup):
@@ -151,7 +151,7 @@ def _check_room(shard: GroupShard, group: Group, request: JoinGroupRequest, turn
     member = group.members.get(id)
     has_room = member is not None
     if group.state is GroupState.PREPARING_REBALANCE:
-        joined = sum(each.join is not None for each in group.members.values())
+        joined = sum(other.join is not None for other in group.members.values())
         has_room = joined < max_size or (member is not None and member.join is not None)
     if has_room:
         return
@@ -250,7 +250,7 @@ def _replace_static(
             response.members = []
         respond(later, response)
 
-    assignments = {each.id: each.assignment for each in group.members.values()}
+    assignments = {other.id: other.assignment for other in group.members.values()}
     try:
         shard.append(turn, [records.group_record(group, assignments, turn.wall_ms)], done)
     except ApiError:

@@ -126,14 +126,16 @@ class Offsets:
         """Return the offset in `__consumer_offsets` of a partition's last commit record, even if
         that is pending or still being replicated."""
         entries = [*self._slots.get(partition, ()), *self._pending.get(partition, {}).values()]
-        found: int = max(entry.log_offset for entry in entries)
-        return found
+        last: int = max(entry.log_offset for entry in entries)
+        return last
 
     def partitions(self) -> list[TopicAndPartition]:
         """Return the partitions that have an offset: committed, pending in a transaction, or still
         being replicated."""
-        found = {partition for partition, slot in self._slots.items() if slot[-1].offset != DELETED}
-        return sorted(found.union(self._pending))
+        stored = {
+            partition for partition, slot in self._slots.items() if slot[-1].offset != DELETED
+        }
+        return sorted(stored.union(self._pending))
 
     def expired(
         self, expiry: Expiry | None, now_ms: int, retention_ms: int

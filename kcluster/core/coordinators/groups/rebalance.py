@@ -150,11 +150,11 @@ def joined(group: Group, member: ClassicMember) -> JoinGroupResponse:
     if member.id == group.leader:
         members = [
             JoinGroupResponseMember(
-                member_id=each.id,
-                group_instance_id=each.instance_id,
-                metadata=each.metadata(group.protocol),
+                member_id=other.id,
+                group_instance_id=other.instance_id,
+                metadata=other.metadata(group.protocol),
             )
-            for each in group.members.values()
+            for other in group.members.values()
         ]
     return JoinGroupResponse(
         generation_id=group.generation,
@@ -319,8 +319,8 @@ def _assign(shard: GroupTable, group: Group, request: SyncGroupRequest, turn: Tu
     """Write the leader's assignment to the log, and send it to the members when it is committed. A
     member that is not in it has no partitions."""
     generation = group.assigned = group.generation
-    given = {each.member_id: bytes(each.assignment) for each in request.assignments}
-    assignments = {id: given.get(id, b"") for id in group.members}
+    sent = {entry.member_id: bytes(entry.assignment) for entry in request.assignments}
+    assignments = {id: sent.get(id, b"") for id in group.members}
 
     def done(later: Turn, error: ErrorCode) -> None:
         if (

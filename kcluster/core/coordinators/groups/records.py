@@ -152,18 +152,18 @@ def _restore(shard: GroupTable, group: Group, value: GroupMetadataValue) -> None
     group.state_since_ms = value.current_state_timestamp
     if value.members:
         group.state = GroupState.STABLE
-    for each in value.members:
+    for stored in value.members:
         member = ClassicMember(
             shard,
             group,
-            each.member_id,
-            each.group_instance_id,
-            each.client_id,
-            each.client_host,
-            each.session_timeout,
-            each.rebalance_timeout if each.rebalance_timeout >= 0 else each.session_timeout,
-            ((value.protocol or "", each.subscription),),
+            stored.member_id,
+            stored.group_instance_id,
+            stored.client_id,
+            stored.client_host,
+            stored.session_timeout,
+            stored.rebalance_timeout if stored.rebalance_timeout >= 0 else stored.session_timeout,
+            ((value.protocol or "", stored.subscription),),
         )
-        member.assignment = each.assignment
+        member.assignment = stored.assignment
         group.add(member)
     group.leader = value.leader

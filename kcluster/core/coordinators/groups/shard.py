@@ -49,10 +49,10 @@ class GroupShard(GroupTable):
 
     def loaded(self, turn: Turn, took_ms: int) -> None:
         self.renew_sessions(turn)
-        for found in list(self.groups.values()):
-            self.forget_if_unused(found)
-        for each in self.consumer_groups():
-            transitions.loaded(self, each, turn)
+        for known in list(self.groups.values()):
+            self.forget_if_unused(known)
+        for consumer_group in self.consumer_groups():
+            transitions.loaded(self, consumer_group, turn)
         for group in self.classic_groups():
             if group.members and group.leader is None:
                 rebalance.rebalance_or_join(self, group, turn, "the last rebalance was interrupted")
@@ -71,9 +71,9 @@ class GroupShard(GroupTable):
     def discard(self, turn: Turn) -> None:
         for group in self.classic_groups():
             rebalance.abandon(self, group, turn)
-        for each in self.consumer_groups():
-            stop_clocks(self, each)
-            each.is_dead = True
+        for consumer_group in self.consumer_groups():
+            stop_clocks(self, consumer_group)
+            consumer_group.is_dead = True
         if self.shares is not None:
             self.shares.discard(turn)
         self.groups.clear()
@@ -118,8 +118,8 @@ class GroupShard(GroupTable):
                 if not member.is_new:
                     rebalance.renew_session(self, member, turn)
         for other in self.consumer_groups():
-            for each in other.members.values():
-                transitions.renew_session(self, other, each, turn)
+            for consumer in other.members.values():
+                transitions.renew_session(self, other, consumer, turn)
 
     def topics_changed(self, topics: set[str], *, are_others: bool = True) -> None:
         """Mark the groups that subscribe to changed topics, so that they check their assignment.

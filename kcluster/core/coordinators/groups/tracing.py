@@ -40,15 +40,15 @@ def joined_again(member: ClassicMember, protocols: Protocols, reason: str, turn:
     group = member.group
     handovers = handovers_of(group)
     before = member.metadata(group.protocol)
-    said = next((data for name, data in protocols if name == group.protocol), before)
+    after = next((data for name, data in protocols if name == group.protocol), before)
     topics = consumer_protocol.subscribed_topics
-    if said != before and (new := _read(group, topics, said)) != _read(group, topics, before):
+    if after != before and (new := _read(group, topics, after)) != _read(group, topics, before):
         handovers.change(turn, member, MemberChange.SUBSCRIBED, ", ".join(sorted(new)))
     elif group.is_stable and handovers.has_stopped(member):
         handovers.change(turn, member, MemberChange.GAVE_UP)
     elif group.may_rebalance:
         handovers.change(turn, member, MemberChange.JOINED_AGAIN, reason)
-    owned = set() if group.protocol in EAGER else _read(group, _owned, said)
+    owned = set() if group.protocol in EAGER else _read(group, _owned, after)
     _stop(member, turn.now_ms, owned)
 
 
@@ -90,16 +90,16 @@ def assigned(shard: GroupTable, group: Group, turn: Turn) -> None:
     count, is_over = 0, True
     gains = []
     for member in group.members.values():
-        given = _read(group, consumer_protocol.decode_assignment, member.assignment)
-        count += len(given)
+        assigned = _read(group, consumer_protocol.decode_assignment, member.assignment)
+        count += len(assigned)
         if member.is_absent:
             is_over = False
             continue
         if member.reads is not None:
-            if lost := member.reads - given:
+            if lost := member.reads - assigned:
                 handovers.stop(member, lost, turn.now_ms)
                 is_over = False
-            gains.append((member, given - member.reads))
+            gains.append((member, assigned - member.reads))
             member.reads = None
     for member, gained in gains:
         handovers.resume(turn, member, gained)

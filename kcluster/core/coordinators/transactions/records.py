@@ -50,9 +50,9 @@ def restore(value_bytes: bytes) -> Transaction:
         state=State(value.transaction_status),
         updated_ms=value.transaction_last_update_timestamp_ms,
         partitions=frozenset(
-            TopicPartition(each.topic, index)
-            for each in value.transaction_partitions or ()
-            for index in each.partition_ids
+            TopicPartition(topic.topic, index)
+            for topic in value.transaction_partitions or ()
+            for index in topic.partition_ids
         ),
         started_ms=value.transaction_start_timestamp_ms,
         previous_producer_id=value.previous_producer_id,

@@ -115,25 +115,25 @@ class TransactionShard(Shard):
     def replay(self, key: bytes, value: bytes, offset: int, producer_id: int) -> None:
         id = decode_key(key)
         if id is not None:
-            found = records.restore(value)
-            if self.settings.like_kafka and found.state is State.EMPTY:
+            stored = records.restore(value)
+            if self.settings.like_kafka and stored.state is State.EMPTY:
                 # Kafka's TransactionLog does not store the last epoch, so a new coordinator does
                 # not recognize a repeated InitProducerId.
-                found = msgspec.structs.replace(found, previous_producer_id=-1)
-            self.entries[id] = Entry(found)
+                stored = msgspec.structs.replace(stored, previous_producer_id=-1)
+            self.entries[id] = Entry(stored)
 
     def loaded(self, turn: Turn, took_ms: int) -> None:
         has_fenced = False
         for id, entry in self.entries.items():
-            found = entry.transaction
-            is_fenced = self._is_fenced(found.producer)
+            stored = entry.transaction
+            is_fenced = self._is_fenced(stored.producer)
             has_fenced |= is_fenced
-            if found.partitions:
+            if stored.partitions:
                 self.open[id] = entry
             # The clock of the last coordinator may have been another one.
-            left_ms = 0 if is_fenced else found.started_ms + found.timeout_ms - turn.wall_ms
-            entry.deadline_ms = _passed_ms(turn) + min(max(left_ms, 0), found.timeout_ms)
-            if found.state in (State.PREPARE_COMMIT, State.PREPARE_ABORT):
+            left_ms = 0 if is_fenced else stored.started_ms + stored.timeout_ms - turn.wall_ms
+            entry.deadline_ms = _passed_ms(turn) + min(max(left_ms, 0), stored.timeout_ms)
+            if stored.state in (State.PREPARE_COMMIT, State.PREPARE_ABORT):
                 self._decide_again(turn, id)
         if has_fenced:
             self.abort_overdue(turn, ABORTED_AT_LOAD)
@@ -188,8 +188,8 @@ class TransactionShard(Shard):
         if new is None:
             self._ask_for_id(
                 turn,
-                lambda later, shard, given: shard.initialize(
-                    later, id, expected, timeout_ms, respond, given
+                lambda later, shard, allocated: shard.initialize(
+                    later, id, expected, timeout_ms, respond, allocated
                 ),
                 respond,
             )
@@ -255,10 +255,10 @@ class TransactionShard(Shard):
     def partitions_of(self, id: str, producer: Producer) -> Set[TopicPartition]:
         """Return the partitions in the ongoing transaction of a producer. Raises ApiError, also
         while the transaction ends, or while more partitions are being added."""
-        found = transaction.check_producer(self._settled(id, producer), producer)
-        if found.state in (State.PREPARE_COMMIT, State.PREPARE_ABORT):
+        current = transaction.check_producer(self._settled(id, producer), producer)
+        if current.state in (State.PREPARE_COMMIT, State.PREPARE_ABORT):
             raise ApiError(ErrorCode.CONCURRENT_TRANSACTIONS)
-        return found.partitions
+        return current.partitions
 
     def end(self, turn: Turn, id: str, producer: Producer, done: Done, *, commits: bool) -> None:
         """Commit or abort the transaction. `done` is called when the decision is committed. The
@@ -291,8 +291,8 @@ class TransactionShard(Shard):
         if producer.epoch >= transaction.LAST_EPOCH and new_id < 0:
             self._ask_for_id(
                 turn,
-                lambda later, shard, given: shard.end_2(
-                    later, id, producer, respond, commits=commits, new_id=given
+                lambda later, shard, allocated: shard.end_2(
+                    later, id, producer, respond, commits=commits, new_id=allocated
                 ),
                 respond,
             )

@@ -153,10 +153,10 @@ class Transaction(msgspec.Struct, frozen=True):
 def next_state(event: Event, transaction: Transaction) -> State | None:
     """Look up in `TABLE` the state after `event`, or None if nothing changes. Raises ApiError if
     the event is refused."""
-    found = TABLE[event][transaction.state]
-    if isinstance(found, ErrorCode):
-        raise ApiError(found)
-    return found
+    outcome = TABLE[event][transaction.state]
+    if isinstance(outcome, ErrorCode):
+        raise ApiError(outcome)
+    return outcome
 
 
 def check_producer(transaction: Transaction | None, producer: Producer) -> Transaction:

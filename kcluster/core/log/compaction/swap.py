@@ -87,11 +87,11 @@ class Swap:
         if log.files.size(self._paths(group)[-1] + CLEANED) != group.size:
             return False
         first = self._number(group)
-        found = log.chain.items[first : first + len(group.sources)]
+        current = log.chain.items[first : first + len(group.sources)]
         return (
-            [self._sources.get(base) for base in group.sources] == found
-            and found[-1] is not log.chain.active
-            and found[-1].end_offset == group.end_offset
+            [self._sources.get(base) for base in group.sources] == current
+            and current[-1] is not log.chain.active
+            and current[-1].end_offset == group.end_offset
         )
 
     def _paths(self, group: SegmentGroup) -> list[str]:

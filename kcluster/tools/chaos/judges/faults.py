@@ -53,7 +53,7 @@ def faults_during(
     that."""
     histories = ProcessHistories(clock)
     open_: dict[object, Fault] = {}
-    found: list[Fault] = []
+    periods: list[Fault] = []
 
     def begin(
         key: tuple[str, int],
@@ -69,9 +69,9 @@ def faults_during(
     def end(*key: object) -> None:
         fault = open_.pop(key, None)
         if fault is not None and event.at_ms >= begun_ms:
-            found.append(msgspec.structs.replace(fault, end_ms=event.at_ms - begun_ms))
+            periods.append(msgspec.structs.replace(fault, end_ms=event.at_ms - begun_ms))
 
-    for event in sort_by_time([each for each in events if not each.topic]):
+    for event in sort_by_time([entry for entry in events if not entry.topic]):
         if event.at_ms > begun_ms + until_ms:
             break
         histories.apply(event)
@@ -95,13 +95,13 @@ def faults_during(
             case ClockAdvanced():
                 begin(("clock", event.seq), "clock", event.text, "clock")
                 end("clock", event.seq)
-    found += open_.values()
-    found.sort(key=lambda fault: fault.begin_ms)
+    periods += open_.values()
+    periods.sort(key=lambda fault: fault.begin_ms)
     apart_ms = until_ms // FAULTS_MAX + 1
-    while len(found) > FAULTS_MAX and apart_ms <= until_ms:
-        found = _joined(found, apart_ms)
+    while len(periods) > FAULTS_MAX and apart_ms <= until_ms:
+        periods = _joined(periods, apart_ms)
         apart_ms *= 2
-    return found[:FAULTS_MAX]
+    return periods[:FAULTS_MAX]
 
 
 def effect_ms(events: Iterable[ClusterEvent], started_ms: int) -> int:
@@ -114,11 +114,11 @@ def effect_ms(events: Iterable[ClusterEvent], started_ms: int) -> int:
     return started_ms
 
 
-def _joined(found: Sequence[Fault], apart_ms: int) -> list[Fault]:
+def _joined(periods: Sequence[Fault], apart_ms: int) -> list[Fault]:
     """Join faults of the same subject between which less than `apart_ms` has passed."""
     last: dict[str, Fault] = {}
     joined = []
-    for fault in found:
+    for fault in periods:
         before = last.get(fault.subject)
         if before is None or (
             before.end_ms is not None and fault.begin_ms - before.end_ms >= apart_ms

@@ -122,27 +122,27 @@ def find(
     histories = explain_all(events, tps, clock) if tps else {}
     restores = [event for event in events if event.event == "Restored"]
     damages = [event for event in events if event.type == "warning" and _is_damage(event)]
-    found = []
+    findings = []
     for (name, partition, brokers), runs in verdict.runs.items():
         tp = TopicPartition(topic, partition)
         # `Warned` has no field for a partition, and each of these texts begins with its name.
-        own = [each for each in damages if each.text.startswith((f"{tp} ", f"{tp}:"))]
+        warnings = [event for event in damages if event.text.startswith((f"{tp} ", f"{tp}:"))]
         leaderships = histories[tp].leaderships if tp in histories else []
-        elected = [each for each in leaderships if each.at_ms >= begun_ms and each.leader_epoch > 0]
-        causes = _Causes(producer, restores, own, elected, begun_ms, faults)
+        elected = [term for term in leaderships if term.at_ms >= begun_ms and term.leader_epoch > 0]
+        causes = _Causes(producer, restores, warnings, elected, begun_ms, faults)
         for run, cause in _joined((run, causes.of(name, brokers, run)) for run in runs):
             if run.first_offset >= 0:  # some anomalies are found twice at the same offset
                 run.records = min(run.records, run.last_offset - run.first_offset + 1)
             text = _text(name, tp, brokers, run)
             chain = [*cause.chain] or ([UNKNOWN] if events else [])
-            found.append(
+            findings.append(
                 Finding(
                     name, partition, run.first_offset, run.last_offset, run.records, [*brokers],
                     text, chain, run.at_ms,
                 )
             )  # fmt: skip
-    found.sort(key=lambda each: (-each.records, each.partition, each.first_offset))
-    return found
+    findings.sort(key=lambda finding: (-finding.records, finding.partition, finding.first_offset))
+    return findings
 
 
 def without_promise(events: Iterable[ClusterEvent], topic: str, begun_ms: int) -> frozenset[int]:
@@ -167,10 +167,10 @@ class _Cause(NamedTuple):
     """Whether it is a single event, to which all these records belong."""
 
 
-def _joined(found: Iterable[tuple[Run, _Cause]]) -> Iterator[tuple[Run, _Cause]]:
+def _joined(explained: Iterable[tuple[Run, _Cause]]) -> Iterator[tuple[Run, _Cause]]:
     """Join runs that one event has caused, and others with the same cause if their offsets meet."""
     by_cause: dict[_Cause, list[Run]] = {}
-    for run, cause in found:
+    for run, cause in explained:
         by_cause.setdefault(cause, []).append(run)
     for cause, runs in by_cause.items():
         last: Run | None = None
@@ -210,9 +210,9 @@ class _Causes:
             return self._damage(brokers)
         if name in MAY_FOLLOW:
             unsafe = [
-                each
-                for each in self.leaderships
-                if each.source in UNSAFE_SOURCES and each.log_end_offset <= run.first_offset
+                term
+                for term in self.leaderships
+                if term.source in UNSAFE_SOURCES and term.log_end_offset <= run.first_offset
             ]
             if unsafe:
                 return _Cause((_describe(unsafe[-1]), *unsafe[-1].causes), is_event=True)
@@ -237,8 +237,8 @@ class _Causes:
                 facts.append(f"broker {begun.leader_before} still took records")
             first = "; ".join([*facts, used] if used else facts)
             return _Cause((first, *begun.causes), is_event=True)
-        found = self._damage(brokers)
-        return _Cause((used,)) if used and not found.chain else found
+        damage = self._damage(brokers)
+        return _Cause((used,)) if used and not damage.chain else damage
 
     def _obstacles(self, begun: Leadership, run: Run) -> Iterator[Fault]:
         """Yield the faults that may have kept the records from reaching the new leader, or the old
@@ -262,9 +262,9 @@ class _Causes:
         begun = self.leaderships
         next_ = bisect_left(begun, acknowledged_ms, key=attrgetter("at_ms"))
         # The client may have read the acknowledgement only after the election.
-        for each in itertools.chain(begun[next_:], reversed(begun[:next_])):
-            if 0 <= each.log_end_offset <= offset:
-                return each
+        for leadership in itertools.chain(begun[next_:], reversed(begun[:next_])):
+            if 0 <= leadership.log_end_offset <= offset:
+                return leadership
         return None
 
     def _repetition(self, run: Run) -> _Cause:

@@ -85,46 +85,50 @@ class ClientWatch:
     def _poll(self) -> None:
         while not self._is_over.wait(POLL_S):
             with contextlib.suppress(KclusterError):
-                for key, each in self._cluster.producer_connections().items():
+                for key, connection in self._cluster.producer_connections().items():
                     has_room = key in self.connections or len(self.connections) < CONNECTIONS_MAX
-                    if has_room and each.first_write_ms >= self.since_ms:
-                        self.connections[key] = each
+                    if has_room and connection.first_write_ms >= self.since_ms:
+                        self.connections[key] = connection
 
 
 def find_hazards(cluster: Cluster, watch: ClientWatch | None = None) -> list[Hazard]:
     """Return the risky client behaviour, such as acks=0, that was seen since `watch` was created.
     Without `watch`, look back to the start of the cluster, as far as its running brokers remember
     their connections."""
-    found: list[Hazard] = []
+    hazards: list[Hazard] = []
     try:
         for hazard in _hazards(cluster, watch):
-            found.append(hazard)
-            if len(found) == HAZARDS_MAX:
+            hazards.append(hazard)
+            if len(hazards) == HAZARDS_MAX:
                 break
     except KclusterError as error:
-        found.append(Hazard("unchecked", "", f"not all of the program was checked: {error}"))
-    return found
+        hazards.append(Hazard("unchecked", "", f"not all of the program was checked: {error}"))
+    return hazards
 
 
 def _hazards(cluster: Cluster, watch: ClientWatch | None) -> Iterator[Hazard]:
     since_ms, seen = (watch.since_ms, dict(watch.connections)) if watch else (0, {})
     writers: dict[str, list[tuple[int, ClientConnection]]] = {}
-    for (broker, _, at_ms), each in (seen | cluster.producer_connections()).items():
-        for topic in each.writes_to:
+    for (broker, _, at_ms), connection in (seen | cluster.producer_connections()).items():
+        for topic in connection.writes_to:
             if at_ms >= since_ms and topic != "_schemas":  # the schema registry writes to that
-                writers.setdefault(topic, []).append((broker, each))
+                writers.setdefault(topic, []).append((broker, connection))
     for topic in sorted(writers):
         yield from of_writers(topic, writers[topic])
 
     admin = cluster.own_admin
-    events = [each for each in cluster.events() if each.monotonic_ns // 1_000_000 >= since_ms]
+    events = [event for event in cluster.events() if event.monotonic_ns // 1_000_000 >= since_ms]
     # A log that has lost committed records may end before an offset that was right.
-    if not any(each.event == "PowerLost" for each in events):
-        cut = {each.topic for each in events if each.fields.get("source") in ("unclean", "lossy")}
+    if not any(event.event == "PowerLost" for event in events):
+        cut = {
+            event.topic for event in events if event.fields.get("source") in ("unclean", "lossy")
+        }
         for hazard in _commits_beyond_the_end(admin):
             if hazard.topic not in cut and not (watch and hazard in watch.commits):
                 yield hazard
-    resized = {each.topic for each in events if each.event in ("PartitionsAdded", "TopicDeleted")}
+    resized = {
+        event.topic for event in events if event.event in ("PartitionsAdded", "TopicDeleted")
+    }
     deadline = clock.monotonic() + KEYS_S
     for topic in sorted(writers.keys() - resized):
         # Stream processors write a changelog to the partition of the task, whatever its keys are.
@@ -136,15 +140,15 @@ def of_writers(topic: str, writers: list[tuple[int, ClientConnection]]) -> Itera
     """Yield the risky settings and habits of the connections that wrote to a topic. `writers` has
     each connection with its broker's id."""
     for acks, when in (0, "does not learn of refused records"), (1, "loses records with a leader"):
-        if client := next((each for _, each in writers if each.acks == acks), None):
+        if client := next((writer for _, writer in writers if writer.acks == acks), None):
             text = f"{client_text(client)} writes to {topic} with acks={acks}, so it {when}"
             yield Hazard("acks", topic, text)
-    if client := next((each for _, each in writers if not each.is_idempotent), None):
+    if client := next((writer for _, writer in writers if not writer.is_idempotent), None):
         text = f"{client_text(client)} writes to {topic} without idempotence"
         yield Hazard(
             "no-idempotence", topic, f"{text}, so a retry can duplicate or reorder records"
         )
-    brokers = [broker for broker, each in writers if each.is_single_use]
+    brokers = [broker for broker, writer in writers if writer.is_single_use]
     if len(brokers) >= max(SINGLE_USES, SINGLE_USES_PER_BROKER * len(set(brokers))):
         text = f"{len(brokers):,} connections wrote one record each to {topic}"
         why = "a new producer for each record is slow, and its records have no order"
@@ -197,5 +201,7 @@ def _keys(admin: Admin, tp: TopicPartition, at: int, end: int, deadline: float) 
         for batch in batches:
             if batch.has_records and at < end:
                 records = read_records(batch.data, limit=BATCH_BYTES_MAX)
-                yield from (each.key for each in records if each.key and at <= each.offset < end)
+                yield from (
+                    record.key for record in records if record.key and at <= record.offset < end
+                )
             at = batch.header.last_offset + 1

@@ -217,8 +217,8 @@ def _judge_share_group(
     from kcluster.tools.chaos.judges.share_groups import Log, check  # noqa: PLC0415 - only for --share
 
     logs = [
-        Log(own, end.log_start_offset, start)
-        for own, end, start in zip(tokens, load.ends, share.start_offsets, strict=True)
+        Log(expected, end.log_start_offset, start)
+        for expected, end, start in zip(tokens, load.ends, share.start_offsets, strict=True)
     ]
     return check(judge.verdict, load.plan.topic, share.deliveries, logs, share.delivery_limit)
 

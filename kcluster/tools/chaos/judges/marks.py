@@ -43,17 +43,17 @@ def marks_of(
 ) -> list[Mark]:
     """Return the topic's elections, ISR changes and anomalies as points on the load's timeline."""
     slot_ms = until_ms // SLOTS + 1
-    found: dict[tuple[int, str], Mark] = {}
+    marks: dict[tuple[int, str], Mark] = {}
     reactions = (
         Mark(event.at_ms - begun_ms, event.type, 1, f"{event.subject}: {event.text}")
         for event in events
         if event.topic == topic and event.type in REACTIONS
     )
-    anomalies = (Mark(each.at_ms, ANOMALY, 1, each.text) for each in findings)
+    anomalies = (Mark(finding.at_ms, ANOMALY, 1, finding.text) for finding in findings)
     for mark in itertools.chain(reactions, anomalies):
         if 0 <= mark.at_ms <= until_ms:
             key = mark.at_ms // slot_ms, mark.type
-            first = min(found.get(key, mark), mark, key=lambda each: each.at_ms)
-            count = found[key].events + 1 if key in found else 1
-            found[key] = msgspec.structs.replace(first, events=count)
-    return sorted(found.values(), key=lambda mark: (mark.at_ms, mark.type))
+            first = min(marks.get(key, mark), mark, key=lambda candidate: candidate.at_ms)
+            count = marks[key].events + 1 if key in marks else 1
+            marks[key] = msgspec.structs.replace(first, events=count)
+    return sorted(marks.values(), key=lambda mark: (mark.at_ms, mark.type))

@@ -123,7 +123,7 @@ class Judge:
         case = _Partition(self, tp, begin_offset, log_start_offset)
         if seen is not None:
             case.expired = seen.tokens_below(log_start_offset)
-        in_order = sorted(replicas, key=lambda each: (not each.is_in_sync, each.broker))
+        in_order = sorted(replicas, key=lambda replica: (not replica.is_in_sync, replica.broker))
         for replica in in_order:
             case.read_replica(replica)
         case.check_equal_replicas()
@@ -272,19 +272,19 @@ class _Partition:
         for offset, token in enumerate(held, self.begin):
             if token >= 0:
                 stream, sequence = stream_of(token), sequence_of(token)
-                found = offsets.get(stream)
-                if found is not None and sequence < len(found):
-                    if found[sequence] < 0:
-                        found[sequence] = offset
+                positions = offsets.get(stream)
+                if positions is not None and sequence < len(positions):
+                    if positions[sequence] < 0:
+                        positions[sequence] = offset
                     else:
-                        self._add_duplicate(where, here, token, found[sequence], offset)
+                        self._add_duplicate(where, here, token, positions[sequence], offset)
                     continue
             elif token != FOREIGN:
                 continue
             text = f"{where}: {self.workload.describe(token)} at offset {offset}"
             self.verdict.add("foreign-write", text, here.at(offset))
-        for stream, found in offsets.items():
-            self._check_stream(where, here, stream, found, held)
+        for stream, positions in offsets.items():
+            self._check_stream(where, here, stream, positions, held)
         self.is_counted = True
 
     def _add_duplicate(self, where: str, here: Place, token: int, first: int, again: int) -> None:

@@ -60,35 +60,35 @@ def check(
     def add(name: str, partition: int, offset: int) -> None:
         verdict.add(name, f"{topic}-{partition}@{offset} {WORDS[name]}", Place(partition, offset))
 
-    for partition, (own, log) in enumerate(zip(deliveries.partitions, logs, strict=True)):
-        begin = own.begin_offset
-        kept = own.indexes(max(log.log_start_offset, begin), begin + len(log.tokens) - 1)
-        for index, count in enumerate(own.counts):
-            if own.came_again[index]:
+    for partition, (delivered, log) in enumerate(zip(deliveries.partitions, logs, strict=True)):
+        begin = delivered.begin_offset
+        kept = delivered.indexes(max(log.log_start_offset, begin), begin + len(log.tokens) - 1)
+        for index, count in enumerate(delivered.counts):
+            if delivered.came_again[index]:
                 add("delivered-after-accept", partition, begin + index)
             if count > limit:
                 add("delivered-too-often", partition, begin + index)
         for index in kept:
             if log.tokens[index] >= 0:
-                if outcome := _outcome(own, log, index, limit):
+                if outcome := _outcome(delivered, log, index, limit):
                     outcomes[outcome] += 1
                 else:
                     add("archived-early", partition, begin + index)
     return ShareCounts(limit, **outcomes)
 
 
-def _outcome(own: PartitionDeliveries, log: Log, index: int, limit: int) -> str | None:
+def _outcome(delivered: PartitionDeliveries, log: Log, index: int, limit: int) -> str | None:
     """Return the name of the field of `ShareCounts` that counts this record, or None if the record
     was archived early."""
-    if own.confirmed[index]:
+    if delivered.confirmed[index]:
         return "accepted"
-    if own.begin_offset + index >= log.start_offset:
+    if delivered.begin_offset + index >= log.start_offset:
         return "unfinished"
-    if own.acceptances[index]:
+    if delivered.acceptances[index]:
         return "probably_accepted"
-    count = own.counts[index]
+    count = delivered.counts[index]
     if count >= limit:
         return "archived"
-    if count + own.without_response < limit:
+    if count + delivered.without_response < limit:
         return None
     return "probably_archived" if count and is_always_released(log.tokens[index]) else "unexplained"

@@ -166,9 +166,9 @@ class _Reading:
         history, parts = self._histories[writer], []
         for partition, transactions in enumerate(history.transactions):
             received = self._received[self._workload.stream(writer, partition)]
-            own = [received[each] for each, of in enumerate(transactions) if of == number]
-            if own:
-                parts.append(f"{sum(own)} of {len(own)} in {self._workload.topic}-{partition}")
+            flags = [received[sequence] for sequence, of in enumerate(transactions) if of == number]
+            if flags:
+                parts.append(f"{sum(flags)} of {len(flags)} in {self._workload.topic}-{partition}")
         outcome = OUTCOMES[history.outcomes[number]]
         return (
             f"transaction {number} of writer-{writer}, which is {outcome}: {self._reading.who}"
@@ -177,5 +177,5 @@ class _Reading:
 
 
 def counts(histories: Sequence[History]) -> TransactionCounts:
-    outcomes = b"".join(each.outcomes for each in histories)
-    return TransactionCounts(*(outcomes.count(each) for each in (OK, ABORTED, UNKNOWN)))
+    outcomes = b"".join(history.outcomes for history in histories)
+    return TransactionCounts(*(outcomes.count(outcome) for outcome in (OK, ABORTED, UNKNOWN)))

@@ -83,4 +83,4 @@ class Verdict:
 
     def partitions(self, name: str) -> set[int]:
         """The partitions that have this anomaly."""
-        return {partition for each, partition, _ in self.runs if each == name}
+        return {partition for anomaly, partition, _ in self.runs if anomaly == name}

@@ -39,8 +39,8 @@ class PartitionDeliveries:
         """Return the array indexes of these offsets, and grow the arrays if they are too short."""
         end = min(last_offset + 1 - self.begin_offset, self.offsets_max)
         if (missing := end - len(self.counts)) > 0:
-            for each in (self.counts, self.acceptances, self.confirmed, self.came_again):
-                each.extend(bytes(missing))
+            for column in (self.counts, self.acceptances, self.confirmed, self.came_again):
+                column.extend(bytes(missing))
         return range(max(first_offset - self.begin_offset, 0), end)
 
 
@@ -71,34 +71,34 @@ class Deliveries:
         """Record that the fetch with the number `fetch` acquired these offsets with this delivery
         count. `accepted` has the offsets that the same request accepted first, which its response
         confirms."""
-        own, count = self.partitions[partition], min(count, BYTE_MAX)
+        state, count = self.partitions[partition], min(count, BYTE_MAX)
         with self._lock:
-            for index in own.indexes(offsets.start, offsets.stop - 1):
-                own.counts[index] = max(own.counts[index], count)
-                if 0 < own.confirmed[index] < fetch:
-                    own.came_again[index] = 1
-            for each in accepted:
-                first, end = max(each.start, offsets.start), min(each.stop, offsets.stop)
-                for index in own.indexes(first, end - 1):
-                    own.came_again[index] = 1
+            for index in state.indexes(offsets.start, offsets.stop - 1):
+                state.counts[index] = max(state.counts[index], count)
+                if 0 < state.confirmed[index] < fetch:
+                    state.came_again[index] = 1
+            for span in accepted:
+                first, end = max(span.start, offsets.start), min(span.stop, offsets.stop)
+                for index in state.indexes(first, end - 1):
+                    state.came_again[index] = 1
 
     def accepting(self, partition: int, offset: int) -> None:
         """Record that a member is about to accept this record."""
-        own = self.partitions[partition]
+        state = self.partitions[partition]
         with self._lock:
-            for index in own.indexes(offset, offset):
-                own.acceptances[index] = min(own.acceptances[index] + 1, BYTE_MAX)
+            for index in state.indexes(offset, offset):
+                state.acceptances[index] = min(state.acceptances[index] + 1, BYTE_MAX)
 
     def refused(self, partition: int, first: int, last: int) -> None:
         """Record that an acceptance of these offsets has certainly had no effect."""
-        own = self.partitions[partition]
+        state = self.partitions[partition]
         with self._lock:
-            for index in own.indexes(first, last):
-                own.acceptances[index] = max(own.acceptances[index] - 1, 0)
+            for index in state.indexes(first, last):
+                state.acceptances[index] = max(state.acceptances[index] - 1, 0)
 
     def confirmed(self, partition: int, first: int, last: int) -> None:
-        own = self.partitions[partition]
+        state = self.partitions[partition]
         with self._lock:
             self._moment += 1
-            for index in own.indexes(first, last):
-                own.confirmed[index] = own.confirmed[index] or self._moment
+            for index in state.indexes(first, last):
+                state.confirmed[index] = state.confirmed[index] or self._moment

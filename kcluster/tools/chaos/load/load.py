@@ -277,14 +277,14 @@ class Load:
     def _update_ends(self, admin: Admin) -> None:
         """Update leaders, ISRs, log starts and high watermarks, as far as brokers respond."""
         states = self._topic.states(admin)[: len(self._ends)]
-        found = self._topic.offsets(admin, states)
+        bounds = self._topic.offsets(admin, states)
         for state in states:
             end = self._ends[state.index]
             end.leader = state.leader
             end.replicas = sorted(state.replicas)
             end.isr = sorted(state.isr)
-            if state.index in found:
-                end.log_start_offset, end.high_watermark = found[state.index]
+            if state.index in bounds:
+                end.log_start_offset, end.high_watermark = bounds[state.index]
 
     @contextlib.contextmanager
     def _admin(self, timeout_s: float) -> Iterator[Admin | None]:
@@ -386,11 +386,11 @@ class Load:
         """Ask for the log start offsets again. Returns whether one has moved, in which case
         retention has deleted segments while they were read, and their records only seem lost."""
         with self._admin(0) as admin:
-            found = self._topic.offsets(admin, self._topic.states(admin)) if admin else {}
+            bounds = self._topic.offsets(admin, self._topic.states(admin)) if admin else {}
         has_moved = False
         for partition, end in enumerate(self._ends):
-            if partition in found and found[partition][0] > end.log_start_offset >= 0:
-                end.log_start_offset, has_moved = found[partition][0], True
+            if partition in bounds and bounds[partition][0] > end.log_start_offset >= 0:
+                end.log_start_offset, has_moved = bounds[partition][0], True
         return has_moved
 
     @property
@@ -409,7 +409,7 @@ class Load:
 
     @property
     def _histories(self) -> list[History]:
-        return [each.history for each in self._writers if isinstance(each, TransactionWriter)]
+        return [writer.history for writer in self._writers if isinstance(writer, TransactionWriter)]
 
     @property
     def _isolation_level(self) -> str:

@@ -140,18 +140,18 @@ class Publication(threading.Thread):
 def loads_of(cluster: str) -> list[PublishedLoad]:
     """Return the loads that run on this cluster or ended recently, oldest first. Outdated files are
     deleted."""
-    found = []
+    loads = []
     with contextlib.suppress(OSError):
         for path in (locate(cluster) / "logs").glob("load-*"):
             load = _read(path)
             if load is not None:
-                found.append(load)
+                loads.append(load)
                 continue
             with contextlib.suppress(FileNotFoundError):  # it has just been renamed or removed
                 if not _is_being_written(path):
                     path.unlink()
-    found.sort(key=lambda load: load.begun_ms)
-    return found[-LOADS_MAX:]
+    loads.sort(key=lambda load: load.begun_ms)
+    return loads[-LOADS_MAX:]
 
 
 def _read(path: Path) -> PublishedLoad | None:

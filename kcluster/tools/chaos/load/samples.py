@@ -60,13 +60,13 @@ class Sampler:
         self._at(at_ms).received += count
 
     def samples(self) -> Samples:
-        found = self._intervals
+        intervals = self._intervals
         return Samples(
             self._interval_ms,
-            [each.latencies.count for each in found],
-            [each.received for each in found],
-            [rounded(each.latencies.percentile(0.5)) for each in found],
-            [rounded(each.latencies.percentile(0.99)) for each in found],
+            [interval.latencies.count for interval in intervals],
+            [interval.received for interval in intervals],
+            [rounded(interval.latencies.percentile(0.5)) for interval in intervals],
+            [rounded(interval.latencies.percentile(0.99)) for interval in intervals],
         )
 
     def _at(self, at_ms: int) -> _Interval:

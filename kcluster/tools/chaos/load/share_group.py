@@ -58,9 +58,9 @@ class ShareGroup:
     def _limit(self, admin: Admin) -> int:
         """Return the group's delivery limit. Before Kafka 4.3, only brokers have this setting."""
         for name, kind in ((self.name, "group"), (str(admin.ids()[0]), "broker")):
-            for each in admin.configs(name, kind):
-                if each.name.removeprefix("group.") == LIMIT and each.value:
-                    return int(each.value)
+            for config in admin.configs(name, kind):
+                if config.name.removeprefix("group.") == LIMIT and config.value:
+                    return int(config.value)
         raise ApiError(ErrorCode.INVALID_CONFIG, f"the brokers do not name group.{LIMIT}")
 
     def _starts(self, admin: Admin) -> share_operations.Starts:

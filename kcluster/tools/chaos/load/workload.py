@@ -98,10 +98,10 @@ class Workload:
 
 def _keys(name: str, partitions: int) -> list[bytes]:
     """Return one key for each partition, which Kafka's default partitioner sends there."""
-    found: dict[int, bytes] = {}
+    keys: dict[int, bytes] = {}
     number = 0
-    while len(found) < partitions:
+    while len(keys) < partitions:
         key = f"{name}-{number}".encode()
-        found.setdefault(partition_of_key(key, partitions), key)
+        keys.setdefault(partition_of_key(key, partitions), key)
         number += 1
-    return [found[partition] for partition in range(partitions)]
+    return [keys[partition] for partition in range(partitions)]

@@ -106,7 +106,7 @@ class _Chart:
             yield f'<path class="written" d="{line}"/>'
             yield f'<path class="read" d="{self._steps(received, rate_y)}"/>'
 
-        slowest = max([each for each in samples.p99_ms if each is not None], default=1.0)
+        slowest = max([ms for ms in samples.p99_ms if ms is not None], default=1.0)
         decades = max(math.ceil(math.log10(max(slowest, 10))), 1)
         top = bottom + GAP
         self._bottom = top + LATENCY_HEIGHT
@@ -213,7 +213,7 @@ class _Chart:
             yield f'<rect class="shade" x="{x}" y="{GAP}" width="{width}" height="{height}"/>'
 
     def _axis(self, bottom: float) -> Iterator[str]:
-        step = next((each for each in TICKS_MS if self._until_ms <= each * TICKS), TICKS_MS[-1])
+        step = next((tick for tick in TICKS_MS if self._until_ms <= tick * TICKS), TICKS_MS[-1])
         for at_ms in range(0, self._until_ms + 1, max(step, self._until_ms // 100)):
             x = self._x(at_ms)
             wall = time.localtime((self._course.begun_ms + at_ms) // 1000)
@@ -226,10 +226,10 @@ class _Chart:
 
 
 def _by_subject(faults: Sequence[Fault]) -> list[tuple[str, list[Fault]]]:
-    found: dict[str, list[Fault]] = {}
+    groups: dict[str, list[Fault]] = {}
     for fault in faults:
-        found.setdefault(fault.subject, []).append(fault)
-    rows = sorted(found.items(), key=lambda item: (len(item[0]), item[0]))  # 10 after 2
+        groups.setdefault(fault.subject, []).append(fault)
+    rows = sorted(groups.items(), key=lambda item: (len(item[0]), item[0]))  # 10 after 2
     if len(rows) <= SUBJECTS_MAX:
         return rows
     others = [fault for _, several in rows[SUBJECTS_MAX - 1 :] for fault in several]

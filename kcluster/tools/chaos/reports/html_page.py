@@ -203,8 +203,13 @@ def _time_line(report: Report, course: Course) -> Iterator[str]:
         count = sum(fault.times for fault in course.faults)
         yield f"<details><summary>{counted(count, 'time')} when something was broken</summary>"
         rows = [
-            (*map(_second, (one.begin_ms, one.end_ms)), one.subject, one.text, f"{one.times:,}")
-            for one in course.faults
+            (
+                *map(_second, (fault.begin_ms, fault.end_ms)),
+                fault.subject,
+                fault.text,
+                f"{fault.times:,}",
+            )
+            for fault in course.faults
         ]
         yield from table(("from", "to", "what", "", "times"), rows)
         yield "</details>"
@@ -215,7 +220,7 @@ def _time_line(report: Report, course: Course) -> Iterator[str]:
         yield f"{counted(events, 'election')} and changes of in-sync replicas</summary>"
         yield from table(
             ("at", "what", "similar ones at that time"),
-            [(_second(each.at_ms), each.text, f"{each.events - 1:,}") for each in reactions],
+            [(_second(mark.at_ms), mark.text, f"{mark.events - 1:,}") for mark in reactions],
         )
         yield "</details>"
 

@@ -17,12 +17,12 @@ def text(value: object, length_max: int = TEXT_MAX) -> str:
     Characters that cannot be seen, such as control characters and those that change the direction
     of writing, are replaced: XML forbids some, and others could make a reader take the text for
     something else."""
-    found = str(value)
-    if len(found) > length_max:
-        found = found[: length_max - 1] + "…"
-    if not found.isprintable():
-        found = "".join(each if each.isprintable() else REPLACEMENT for each in found)
-    escaped = escape(found)
+    plain = str(value)
+    if len(plain) > length_max:
+        plain = plain[: length_max - 1] + "…"
+    if not plain.isprintable():
+        plain = "".join(char if char.isprintable() else REPLACEMENT for char in plain)
+    escaped = escape(plain)
     if len(escaped) > 2 * length_max:
-        return escape(f"{found[: length_max // 3]}…")  # an escape has up to six characters
+        return escape(f"{plain[: length_max // 3]}…")  # an escape has up to six characters
     return escaped

@@ -244,17 +244,17 @@ def make_report(
     election. `has_lost_share_state`: the state topic of share groups had one."""
     is_acknowledging = load.acks != 0
     has_waits = is_acknowledging and transactions is None
-    found = verdict.anomalies
+    detected = verdict.anomalies
     anomalies = {
         name: AnomalyReport(
             count,
             is_promised(name, load.acks, is_idempotent=load.is_idempotent)
             and not (name in MAY_FOLLOW and verdict.partitions(name) <= {*without_promise})
             and not (name in OF_SHARE_GROUPS and has_lost_share_state),
-            found.examples[name],
+            detected.examples[name],
             JEPSEN.get(name, ""),
         )
-        for name, count in sorted(found.counts.items())
+        for name, count in sorted(detected.counts.items())
     }
     unread = Counter(replica.problem for replica in replicas if replica.problem)
     notes = [*notes]
@@ -298,7 +298,7 @@ def make_report(
         meter.writer_waits.outage() if has_waits else None,
         meter.reader_waits.waits.outage() if has_waits and load.readers else None,
         course,
-        found.counts.get("diverged-logs", 0),
+        detected.counts.get("diverged-logs", 0),
         command,
         share=share,
     )

@@ -104,14 +104,14 @@ def share_outcomes(share: ShareCounts) -> Iterator[tuple[str, int, str]]:
     """Yield a name, a count and an explanation for each outcome of records in a share group."""
     yield "accepted", share.accepted, "a broker has confirmed it"
     yield "archived", share.archived, f"after {share.delivery_limit} deliveries"
-    for each in (
+    for row in (
         ("probably accepted", share.probably_accepted, "no confirmation has arrived"),
         ("probably archived", share.probably_archived, "no member has seen the last delivery"),
         ("unexplained", share.unexplained, "skipped, unless lost responses had their deliveries"),
         ("unfinished", share.unfinished, "neither accepted nor archived at the end"),
     ):
-        if each[1]:
-            yield each
+        if row[1]:
+            yield row
 
 
 def in_order(report: Report) -> list[tuple[str, AnomalyReport]]:

@@ -122,7 +122,7 @@ def path_of(name: str) -> Path:
     for path in (Path(name), *SHIPPED.glob("*.toml")):
         if path.is_file() and (path == Path(name) or path.stem == plain):
             return path
-    names = ", ".join(sorted(each.stem for each in SHIPPED.glob("*.toml")))
+    names = ", ".join(sorted(file.stem for file in SHIPPED.glob("*.toml")))
     raise InvalidInput(
         f"there is no scenario {name!r}",
         f"it is neither a file nor one of {names}",
@@ -237,7 +237,7 @@ def unnoticed(state: ClusterSnapshot) -> set[int]:
 
 def _partition(text: str, state: ClusterSnapshot) -> PartitionStatus | None:
     return next(
-        (each for each in state.partitions if f"{each.topic}-{each.partition}" == text), None
+        (part for part in state.partitions if f"{part.topic}-{part.partition}" == text), None
     )
 
 
@@ -255,10 +255,10 @@ def is_reached(condition: str, state: ClusterSnapshot, topic: str) -> bool:
 def missing_in(condition: str, state: ClusterSnapshot, topic: str) -> str:
     """The broker or partition that a condition names and the cluster lacks; "" if there is none."""
     plain = " ".join(condition.replace("{topic}", topic).split())
-    if (found := _BROKER.fullmatch(plain)) and all(b.id != int(found[1]) for b in state.brokers):
-        return f"broker {found[1]}"
-    if (found := _ISR.fullmatch(plain)) and _partition(found[1], state) is None:
-        return f"partition {found[1]}"
+    if (match := _BROKER.fullmatch(plain)) and all(b.id != int(match[1]) for b in state.brokers):
+        return f"broker {match[1]}"
+    if (match := _ISR.fullmatch(plain)) and _partition(match[1], state) is None:
+        return f"partition {match[1]}"
     return ""
 
 
@@ -282,15 +282,15 @@ def _condition(text: str) -> Callable[[ClusterSnapshot], bool]:
     plain = " ".join(text.split())
     if plain.lower() == _ALL_IN_SYNC:
         return lambda state: (
-            not (unnoticed(state) or any(each.is_under_replicated for each in state.partitions))
+            not (unnoticed(state) or any(part.is_under_replicated for part in state.partitions))
         )
-    if found := _BROKER.fullmatch(plain):
-        id, is_down = int(found[1]), found[2].lower() == "down"
+    if match := _BROKER.fullmatch(plain):
+        id, is_down = int(match[1]), match[2].lower() == "down"
         return lambda state: any(
             broker.id == id and (broker.state != "running") == is_down for broker in state.brokers
         )
-    if found := _ISR.fullmatch(plain):
-        partition, number = found.groups()
+    if match := _ISR.fullmatch(plain):
+        partition, number = match.groups()
         wanted = -1
         if number is not None:
             wanted = _NUMBERS.get(number.lower(), int(number) if number.isdecimal() else -2)

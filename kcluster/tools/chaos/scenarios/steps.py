@@ -128,7 +128,7 @@ class Steps:
         while not is_over():
             now_s = time.monotonic() - self._begun
             poll_s = POLL_S if self._is_writing() or now_s > 1 else FIRST_POLL_S
-            due = next((each for each in self._due if self._is_due(each, now_s)), None)
+            due = next((step for step in self._due if self._is_due(step, now_s)), None)
             if due is None:
                 time.sleep(poll_s)
                 continue
@@ -205,7 +205,7 @@ class Steps:
 
         A command may fail now and then, as when its broker is down already. It counts only if it
         never succeeded, and either is wrong in itself, or no other command succeeded either."""
-        found = [
+        problems = [
             f"{text}: {error.what}"
             for text, error in self._errors.items()
             if text not in self._succeeded
@@ -214,11 +214,11 @@ class Steps:
         state = self._state()
         for text, words in self._without_target.items():
             if missing := missing_target(words, state):
-                found.append(f"{text}: there is no {missing}")
+                problems.append(f"{text}: there is no {missing}")
         for when in (due.step.when for due in self._due if due.at_s is None):
             if missing := missing_in(when, state, self._topic):
-                found.append(f"when {when}: there is no {missing}")
-        return found
+                problems.append(f"when {when}: there is no {missing}")
+        return problems
 
     def repair(self) -> None:
         """End all faults, and start all processes that are down."""

@@ -50,9 +50,9 @@ class FieldMasker:
     def arrive(self, searches: list[Search], place: FieldPath) -> Search | None:
         """Record the rules whose path ends at this field, and return the search of the one that
         applies."""
-        if not (arrived := [each for each in searches if not each.rest]):
+        if not (arrived := [search for search in searches if not search.rest]):
             return None
-        self.found.update(each.rule for each in arrived if each.way is not Way.ELSEWHERE)
+        self.found.update(match.rule for match in arrived if match.way is not Way.ELSEWHERE)
         search = deciding(arrived)
         if search.way is Way.ELSEWHERE:
             self.elsewhere.setdefault(search.rule, place)
@@ -71,13 +71,13 @@ class FieldMasker:
         """Return the masked form of the value at `place`. `outer` is the rule for an object around
         it, which applies to all that has no rule of its own. Raises Unmaskable."""
         if searches and outer and not outer.keeps:
-            searches = [each for each in searches if each.way is Way.AS_WRITTEN]
+            searches = [search for search in searches if search.way is Way.AS_WRITTEN]
         rule = outer
         if searches and (own := self.arrive(searches, place)):
-            rule, searches = own.rule, [each for each in searches if each.rest]
+            rule, searches = own.rule, [search for search in searches if search.rest]
             if rule.keeps and own.is_named:  # The user has decided about this field.
-                written = (each for each in searches if each.way is Way.AS_WRITTEN)
-                searches = [each._replace(is_named=False) for each in written]
+                written = (search for search in searches if search.way is Way.AS_WRITTEN)
+                searches = [search._replace(is_named=False) for search in written]
         masks = rule is not None and not rule.keeps
         if not (masks or searches or self._lists_fields):
             return value
@@ -125,11 +125,11 @@ class FieldMasker:
         if not searches:
             return {x: self.value(fields[x], searches, (*place, x), rule) for x in fields}
         if fields.keys() == {"@type", "@bytes"} and not into_field(searches, "@bytes", fields):
-            for each in searches:
-                if each.way is not Way.ELSEWHERE and not each.rule.keeps:
-                    why = f"{each.rule} leads into an Any whose type the schema does not import"
+            for search in searches:
+                if search.way is not Way.ELSEWHERE and not search.rule.keeps:
+                    why = f"{search.rule} leads into an Any whose type the schema does not import"
                     raise Unmaskable(why, f'the rule "null" for {path_text(place)}')
-        self.parents_found.update(each.rule for each in searches if len(each.rest) == 1)
+        self.parents_found.update(search.rule for search in searches if len(search.rest) == 1)
         return {
             name: self.value(fields[name], below, (*place, name), rule)
             for name, below in into_fields(searches, fields).items()
@@ -140,7 +140,7 @@ class FieldMasker:
     ) -> Any:
         """Handle a single value that no rule masks. JSON inside a string is masked too. Raises
         MaskingError if the value may hide a rule's field in another form."""
-        written = [each for each in searches if each.way is Way.AS_WRITTEN]
+        written = [search for search in searches if search.way is Way.AS_WRITTEN]
         if is_nested(value):
             try:
                 inner = json_text.read(value)
@@ -152,12 +152,14 @@ class FieldMasker:
                 new = self.value(inner, searches, place, keep)
                 return json_text.write(new) if written or new != inner else value
         is_empty = value is None or value == "" or isinstance(value, bool)
-        for each in () if is_empty else searches:
-            is_inside = isinstance(value, str) and is_in_text(each, value)
-            is_expected = each.is_named and each.way is not Way.ELSEWHERE
-            if not each.rule.keeps and (is_expected or is_inside):
+        for search in () if is_empty else searches:
+            is_inside = isinstance(value, str) and is_in_text(search, value)
+            is_expected = search.is_named and search.way is not Way.ELSEWHERE
+            if not search.rule.keeps and (is_expected or is_inside):
                 name, kind = path_text(place), "text" if isinstance(value, str) else "number"
-                why = f"{name} is a {kind} that may hold the field of {each.rule} in another shape"
+                why = (
+                    f"{name} is a {kind} that may hold the field of {search.rule} in another shape"
+                )
                 raise Unmaskable(
                     why, f'a rule for {name}, such as "text", or "keep" if it does not'
                 )

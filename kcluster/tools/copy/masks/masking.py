@@ -53,7 +53,7 @@ class _Paths(dict[FieldPath, None]):
 
     def add(self, paths: list[FieldPath]) -> None:
         if len(self) < PATHS_MAX:
-            short = (each for each in paths if sum(map(len, each)) <= PATH_LENGTH_MAX)
+            short = (path for path in paths if sum(map(len, path)) <= PATH_LENGTH_MAX)
             self.update(dict.fromkeys(itertools.islice(short, PATHS_MAX)))
 
 
@@ -156,7 +156,7 @@ class Masks:
         records given to `try_record`."""
         topics = [self._topic(name) for name in names]
         for topic, part in itertools.product(topics, ("key", "value")):
-            if not any(each == part for each, _ in topic.schema_ids):
+            if not any(tried == part for tried, _ in topic.schema_ids):
                 self._try_schemas(topic, part, None)
         return self.record_doubts(names)
 
@@ -239,7 +239,7 @@ class Masks:
                 raise UsageError(what, doubt.text, doubt.hint)
         for rule in unproven:
             use = topic.uses[rule]
-            new = [each for each in masker.clear if each not in use.instead]
+            new = [path for path in masker.clear if path not in use.instead]
             if new and rule not in self._found and rule not in masker.elsewhere:
                 if near := use.nearest(rule, new):
                     raise UsageError(what, _typo(rule, near), _hint(near, rule))
@@ -266,7 +266,7 @@ class Masks:
     def _try_schemas(self, topic: _Topic, part: str, id: int | str | None) -> None:
         """Try the rules on all versions of the subjects with this id, or of the topic's own."""
         searches, own = searches_in(part, list(topic.uses)), f"{topic.name}-{part}"
-        if self._registry is None or not any(each.rest for each in searches):
+        if self._registry is None or not any(search.rest for search in searches):
             return
         try:
             for subject in subjects_of(self._registry, own, id):

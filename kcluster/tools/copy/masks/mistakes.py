@@ -31,7 +31,7 @@ def nearest_field(
     ratings = {}
     for field in dict.fromkeys(x[:end] for x in fields for end in range(2, len(x) + 1)):
         *around, name = map(plain, field[1:])
-        is_beside = parents in (around, [each for each in around if each not in ENVELOPES])
+        is_beside = parents in (around, [outer for outer in around if outer not in ENVELOPES])
         if field[0] == part and (likeness := _likeness(wanted, name, counts_parts=is_beside)):
             is_related = _has_in_order(around, parents) or _has_in_order(parents, around)
             if is_related or not has_parent:
@@ -49,7 +49,7 @@ def nearest_topic(table: str, topics: Iterable[str]) -> str | None:
             return 1
         other = plain(topic).replace(".", "")
         start = other[: len(name)] if pattern.endswith("*") else other
-        return max(_likeness(name, each, counts_parts=True) for each in (other, start))
+        return max(_likeness(name, variant, counts_parts=True) for variant in (other, start))
 
     return max(filter(likeness, topics), key=likeness, default=None)
 
@@ -69,4 +69,4 @@ def _likeness(one: str, other: str, *, counts_parts: bool) -> float:
 
 def _has_in_order(names: list[str], some: list[str]) -> bool:
     left = iter(names)
-    return all(each in left for each in some)
+    return all(name in left for name in some)

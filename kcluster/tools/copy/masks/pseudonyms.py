@@ -55,11 +55,11 @@ def read_secret() -> tuple[bytes, str]:
 def _make_secret(file: Path) -> None:
     try:
         file.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.NamedTemporaryFile("w", dir=file.parent) as made:  # Its mode is 0600.
-            print(make_password(), file=made, flush=True)
-            os.fsync(made.fileno())
+        with tempfile.NamedTemporaryFile("w", dir=file.parent) as draft:  # Its mode is 0600.
+            print(make_password(), file=draft, flush=True)
+            os.fsync(draft.fileno())
             with contextlib.suppress(FileExistsError):  # Another copy was faster.
-                os.link(made.name, file)
+                os.link(draft.name, file)
     except OSError as error:
         hint = f"set {SECRET_VARIABLE}"
         raise UsageError(f"cannot write {file}", str(error.strerror), hint) from None

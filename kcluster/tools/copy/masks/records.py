@@ -57,7 +57,7 @@ class RecordMasker(FieldMasker):
         for name, content in record.headers:
             own = [] if name in (KEY_HEADER, VALUE_HEADER) else into_field(searches, name, named)
             # The header `user` has nothing to do with a rule for the header `user.id`.
-            own = [each for each in own if each.way is Way.AS_WRITTEN or not each.rest]
+            own = [search for search in own if search.way is Way.AS_WRITTEN or not search.rest]
             headers.append((name, masked(content, own, "header", name)))
         key = masked(record.key, searches_in("key", rules), "key")
         value = masked(record.value, searches_in("value", rules), "value")
@@ -78,7 +78,7 @@ class RecordMasker(FieldMasker):
         whole = own.rule if own else None
         if whole and whole.kind == "null":
             return None
-        if whole and whole.keeps and not any(each.rest for each in searches):
+        if whole and whole.keeps and not any(search.rest for search in searches):
             return content
         if whole and whole.kind == INTEGER:
             if len(content) not in (4, 8):
@@ -108,13 +108,13 @@ class RecordMasker(FieldMasker):
     def _decoded(self, content: bytes, headers: Sequence[Header], is_key: bool) -> Decoded | None:
         hint = f'key = "{INTEGER}", if the key is a number in 4 or 8 bytes' * is_key
         try:
-            found = self._values.decode(content, headers, is_key=is_key) if self._values else None
+            decoded = self._values.decode(content, headers, is_key=is_key) if self._values else None
         except Undecodable as error:
             why = error.summary if isinstance(error, SchemaMismatch) else str(error)
             raise Unmaskable(why, hint) from None
         header = dict(headers).get(KEY_HEADER if is_key else VALUE_HEADER)
-        if found or not (content[0] == 0 or header):
-            return found
+        if decoded or not (content[0] == 0 or header):
+            return decoded
         if self._values or len(content) < 5:
             raise Unmaskable("it is binary data that names no schema", hint)
         hint = f"--from-registry URL, or {hint}" if is_key else "--from-registry URL"
@@ -126,7 +126,7 @@ class RecordMasker(FieldMasker):
         except InvalidValue:
             pass  # Its message quotes the record, so the cause is found by trying each rule.
         hint = "another kind for this field, such as digits, date, null, keep or constant:VALUE"
-        for tried in ([], *([each] for each in searches)):
+        for tried in ([], *([search] for search in searches)):
             try:
                 decoded.with_value(self.value(decoded.value, tried, place))
             except InvalidValue:

@@ -78,7 +78,7 @@ def read_rules(file: Path) -> list[MaskRule]:
             if not (kind in _ALL_KINDS or (isinstance(kind, str) and kind.startswith(CONSTANT))):
                 why = f"the kinds are {', '.join(_ALL_KINDS)}"
                 raise wrong(f"{name} of [{topics}] has the unknown kind {kind!r}", why)
-            if any("[" in each for each in fields):
+            if any("[" in name for name in fields):
                 why = "a rule applies to all items of an array, as in value.items.note"
                 raise wrong(f"{name} of [{topics}] has brackets", why)
             rules.append(MaskRule(topics, (part, *fields), kind))

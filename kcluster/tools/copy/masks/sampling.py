@@ -47,11 +47,11 @@ def sample(
                     on_record(task.name, record)
 
     partitions = [TopicPartition(task.name, index) for index in range(source.partitions(task.name))]
-    found = yield from together(map(offsets, partitions))
-    filled = [(tp, each) for tp, each in zip(partitions, found, strict=True) if each]
-    chosen = sorted(filled, key=lambda each: -len(each[1]))[:PARTITIONS_MAX]
+    spans = yield from together(map(offsets, partitions))
+    filled = [(tp, span) for tp, span in zip(partitions, spans, strict=True) if span]
+    chosen = sorted(filled, key=lambda entry: -len(entry[1]))[:PARTITIONS_MAX]
     count = RECORDS_MAX // (2 * len(chosen) or 1)
-    reads = [read(tp, each[-count:]) for tp, each in chosen]
+    reads = [read(tp, span[-count:]) for tp, span in chosen]
     if task.selection.last is None and task.selection.since_ms is None:
-        reads += [read(tp, each[:-count][:count]) for tp, each in chosen]
+        reads += [read(tp, span[:-count][:count]) for tp, span in chosen]
     yield from together(map(turns.run, reads))

@@ -63,7 +63,7 @@ class Search(NamedTuple):
 
 def into_fields(searches: list[Search], fields: Mapping[str, Any]) -> dict[str, list[Search]]:
     """Return the searches that go on in each field of an object."""
-    found = {name: into_field(searches, name, fields) for name in fields}
+    inner = {name: into_field(searches, name, fields) for name in fields}
     for search in searches:
         if search.rule.keeps:
             continue
@@ -75,24 +75,24 @@ def into_fields(searches: list[Search], fields: Mapping[str, Any]) -> dict[str, 
             is_open = is_open and not _steps(search, name, fields)
             # An envelope of the user's own may have an `id`, as its payload has.
             if is_open or (name in ENVELOPES and _arrives(below, fields[name])):
-                found[name] = list(dict.fromkeys([*found[name], below]))
-    return found
+                inner[name] = list(dict.fromkeys([*inner[name], below]))
+    return inner
 
 
 def into_field(searches: Iterable[Search], name: str, fields: Mapping[str, Any]) -> list[Search]:
     """Return the searches whose next name is the field `name`, which is one of `fields`."""
-    found = [step for each in searches for step in _steps(each, name, fields)]
-    return found and [x for x in dict.fromkeys(found) if not _gives_way(x, found, name, fields)]
+    steps = [step for search in searches for step in _steps(search, name, fields)]
+    return steps and [x for x in dict.fromkeys(steps) if not _gives_way(x, steps, name, fields)]
 
 
 def deciding(arrived: list[Search]) -> Search:
     """Choose among the searches that have arrived at a field. The last rule that applies as written
     counts, unless it keeps the field only through `*`."""
-    written = [each for each in arrived if each.way is Way.AS_WRITTEN]
-    others = [each for each in arrived if each.way is not Way.AS_WRITTEN]
+    written = [search for search in arrived if search.way is Way.AS_WRITTEN]
+    others = [search for search in arrived if search.way is not Way.AS_WRITTEN]
     if written and not (others and written[-1].rule.keeps and not written[-1].is_named):
         return written[-1]
-    return min(reversed(others), key=lambda each: each.way)
+    return min(reversed(others), key=lambda search: search.way)
 
 
 def is_nested(value: object) -> bool:
@@ -141,7 +141,7 @@ def _may_be_in(search: Search, fields: Mapping[str, Any]) -> bool:
     them. This quick test spares most records a full search for an optional field."""
     text = plain(str(fields))
     is_shown = all(name in text or not name.isalnum() for name in search.rest)
-    return is_shown or any(each in text for each in ("\\u", "eyj", "w3si"))
+    return is_shown or any(sign in text for sign in ("\\u", "eyj", "w3si"))
 
 
 def _elsewhere(search: Search, name: str) -> Search:
@@ -150,8 +150,8 @@ def _elsewhere(search: Search, name: str) -> Search:
     rest, given = _split(search.rest), _split([plain(name)])
     if len(rest) > 1 and "".join(given).endswith("".join(rest)):
         rest = ()
-    for each in given if len(given) > 1 else ():
-        rest = rest[1:] if rest[:1] == (each,) else rest
+    for part in given if len(given) > 1 else ():
+        rest = rest[1:] if rest[:1] == (part,) else rest
     return Search(search.rule, rest, Way.ELSEWHERE, is_named=False)
 
 
@@ -170,7 +170,9 @@ def _arrives(search: Search, value: Any) -> bool:
     return False
 
 
-def _gives_way(search: Search, found: list[Search], name: str, fields: Mapping[str, Any]) -> bool:
+def _gives_way(
+    search: Search, searches: list[Search], name: str, fields: Mapping[str, Any]
+) -> bool:
     """Whether a rule leaves the field `name` to one that spells it exactly, as `id` leaves `_id`.
     In a doubtful case, the rule that masks stays."""
     rule = search.rule
@@ -180,16 +182,16 @@ def _gives_way(search: Search, found: list[Search], name: str, fields: Mapping[s
     if rule.spelling[index] == name:
         return False
     twins = [
-        each.rule
-        for each in found
-        if each.way is Way.AS_WRITTEN and each.rule is not rule and each.rule.path == rule.path
+        other.rule
+        for other in searches
+        if other.way is Way.AS_WRITTEN and other.rule is not rule and other.rule.path == rule.path
     ]
-    exact = [each for each in twins if each.spelling[index] == name]
+    exact = [twin for twin in twins if twin.spelling[index] == name]
     if rule.spelling[index] in fields:
         return rule.keeps or bool(exact)
     if rule.keeps:
-        return bool(exact) or any(each.topics == rule.topics and not each.keeps for each in twins)
-    return any(each.topics == rule.topics for each in exact)
+        return bool(exact) or any(twin.topics == rule.topics and not twin.keeps for twin in twins)
+    return any(twin.topics == rule.topics for twin in exact)
 
 
 def _split(names: Iterable[str]) -> FieldPath:

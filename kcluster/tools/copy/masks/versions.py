@@ -24,18 +24,18 @@ class Version:
     def __init__(self, name: str, id: int, part: str, schema: Schema) -> None:
         self.name, self.id = name, id
         self._inside: dict[FieldPath, list[SchemaField]] = {}
-        found: list[tuple[FieldPath, SchemaField]] = [((part,), each) for each in schema.fields()]
-        self.flaw = "" if found else schema.flaw
+        queue: list[tuple[FieldPath, SchemaField]] = [((part,), root) for root in schema.fields()]
+        self.flaw = "" if queue else schema.flaw
         """Why the fields are not known."""
-        for place, field in found:
+        for place, field in queue:
             self._inside.setdefault(place, []).append(field)
             if len(place) < DEPTH_MAX:
-                inner = itertools.islice(field.inside(), max(FIELDS_MAX - len(found), 0))
-                found += [((*place, field.name), each) for each in inner]
+                inner = itertools.islice(field.inside(), max(FIELDS_MAX - len(queue), 0))
+                queue += [((*place, field.name), child) for child in inner]
 
     def example(self, place: FieldPath) -> dict[str, Any] | None:
         """Return a value that has all fields below `place`. The innermost ones are null."""
-        names = dict.fromkeys(each.name for each in self._inside.get(place, ()))
+        names = dict.fromkeys(field.name for field in self._inside.get(place, ()))
         return {name: self.example((*place, name)) for name in names} or None
 
     def paths_in(self, other: Version, path: FieldPath) -> Iterator[FieldPath]:
@@ -45,7 +45,7 @@ class Version:
             yield path
             return
         ours = self._inside.get(path[:-1], [])
-        own = [each for each in ours if each.name == path[-1]]
+        own = [field for field in ours if field.name == path[-1]]
         marks, types = {mark for x in own for mark in x.marks}, {x.type for x in own} - {""}
         for place in self.paths_in(other, path[:-1]):
             theirs = other._inside.get(place, [])
@@ -62,10 +62,10 @@ Tried = tuple[Version, FieldMasker]
 def renamed(versions: list[Tried]) -> Iterator[tuple[MaskRule, str, FieldPath]]:
     """Find the fields that are masked in one version, and pass in clear under another name in
     another version. Yields the rule, a sentence, and the path that lacks a rule."""
-    told = set()
+    reported = set()
     for rule, one, path, other, new in (*_by_identity(versions), *_by_name(versions)):
-        if not any(new[:end] in told for end in range(len(new) + 1)):
-            told.add(new)
+        if not any(new[:end] in reported for end in range(len(new) + 1)):
+            reported.add(new)
             text = f"{path_text(path)} of {one.name} may be {path_text(new)} in {other.name}"
             yield rule, printable(f"{text}, which has no rule"), new
 
@@ -79,7 +79,7 @@ def _by_identity(versions: list[Tried]) -> Iterator[_Renaming]:
     for (one, ours), (other, theirs) in pairs:
         for path, rule in ours.masked.items():
             for new in one.paths_in(other, path):
-                if new != path and any(each[: len(new)] == new for each in theirs.clear):
+                if new != path and any(clear[: len(new)] == new for clear in theirs.clear):
                     yield rule, one, path, other, new
 
 
@@ -88,10 +88,12 @@ def _by_name(versions: list[Tried]) -> Iterator[_Renaming]:
     renamed in two steps, so that a version between has both names."""
     paths = {rule: (one, path) for one, ours in versions for path, rule in ours.masked.items()}
     for rule, (one, path) in paths.items():
-        beside = set.intersection(*(set(each.clear) for _, each in versions if rule in each.found))
+        beside = set.intersection(
+            *(set(masker.clear) for _, masker in versions if rule in masker.found)
+        )
         for other, theirs in versions:
             if rule not in theirs.found and rule not in theirs.elsewhere:
-                others = [each for each in theirs.clear if each not in beside]
+                others = [clear for clear in theirs.clear if clear not in beside]
                 if new := nearest_field(rule, others, has_parent=False):
                     yield rule, one, path, other, new
 

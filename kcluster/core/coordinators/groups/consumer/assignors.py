@@ -57,11 +57,11 @@ def assign(assignor: str, members: Mapping[str, Spec], partitions: Mapping[Topic
 
 
 def _range(members: Mapping[str, Spec], partitions: Mapping[TopicId, int]) -> Target:
-    found: dict[str, set[Part]] = {id: set() for id in members}
+    targets: dict[str, set[Part]] = {id: set() for id in members}
     # Static members come first, because their order stays the same when they restart.
     order = sorted(
         members,
-        key=lambda each: (members[each].instance_id is None, members[each].instance_id or each),
+        key=lambda id: (members[id].instance_id is None, members[id].instance_id or id),
     )
     for topic, count in partitions.items():
         subscribers = [id for id in order if topic in members[id].topics]
@@ -71,9 +71,9 @@ def _range(members: Mapping[str, Spec], partitions: Mapping[TopicId, int]) -> Ta
         begin = 0
         for index, id in enumerate(subscribers):
             end = begin + quota + (index < extra)
-            found[id].update((topic, partition) for partition in range(begin, end))
+            targets[id].update((topic, partition) for partition in range(begin, end))
             begin = end
-    return {id: frozenset(parts) for id, parts in found.items()}
+    return {id: frozenset(parts) for id, parts in targets.items()}
 
 
 # --- uniform ------------------------------------------------------------------------------
@@ -90,23 +90,23 @@ def _kept(spec: Spec, partitions: Mapping[TopicId, int]) -> set[Part]:
 
 def _uniform(members: Mapping[str, Spec], partitions: Mapping[TopicId, int]) -> Target:
     """Compute the uniform assignment for members that all subscribe to the same topics."""
-    found = {id: _kept(spec, partitions) for id, spec in sorted(members.items())}
+    targets = {id: _kept(spec, partitions) for id, spec in sorted(members.items())}
     quota, extra = divmod(sum(partitions.values()), len(members))
     taken: set[Part] = set()
     room: dict[str, int] = {}
     # The members with the most partitions keep one more than the others, so that fewer move.
-    for id in sorted(found, key=lambda each: (-len(found[each]), each)):
+    for id in sorted(targets, key=lambda id: (-len(targets[id]), id)):
         # In a log that Kafka has written, two members may have the same partition.
-        mine = sorted(found[id] - taken)
+        mine = sorted(targets[id] - taken)
         limit = quota + (extra > 0)
         extra -= extra > 0
-        found[id] = set(mine[:limit])
-        taken |= found[id]
-        room[id] = limit - len(found[id])
+        targets[id] = set(mine[:limit])
+        taken |= targets[id]
+        room[id] = limit - len(targets[id])
     unassigned = iter(sorted(set(_all(partitions)) - taken))
     for id, count in room.items():
-        found[id].update(part for _, part in zip(range(count), unassigned, strict=False))
-    return {id: frozenset(parts) for id, parts in found.items()}
+        targets[id].update(part for _, part in zip(range(count), unassigned, strict=False))
+    return {id: frozenset(parts) for id, parts in targets.items()}
 
 
 def _all(partitions: Mapping[TopicId, int]) -> list[Part]:
@@ -117,11 +117,11 @@ def _uniform_of_unequal(members: Mapping[str, Spec], partitions: Mapping[TopicId
     subscribers = {
         topic: [id for id in sorted(members) if topic in members[id].topics] for topic in partitions
     }
-    found: dict[str, set[Part]] = {}
+    targets: dict[str, set[Part]] = {}
     taken: set[Part] = set()
     for id, spec in sorted(members.items()):
-        found[id] = _kept(spec, partitions) - taken
-        taken |= found[id]
+        targets[id] = _kept(spec, partitions) - taken
+        taken |= targets[id]
     # Begin with the topics that have the most partitions for each subscriber.
     topics = sorted(
         (topic for topic, takers in subscribers.items() if takers),
@@ -130,28 +130,28 @@ def _uniform_of_unequal(members: Mapping[str, Spec], partitions: Mapping[TopicId
     for topic in topics:
         for index in range(partitions[topic]):
             if (topic, index) not in taken:
-                least = min(subscribers[topic], key=lambda each: (len(found[each]), each))
-                found[least].add((topic, index))
+                least = min(subscribers[topic], key=lambda id: (len(targets[id]), id))
+                targets[least].add((topic, index))
     for _ in range(BALANCING_ROUNDS):
-        moved = [_even_out(topic, subscribers[topic], found) for topic in topics]
+        moved = [_even_out(topic, subscribers[topic], targets) for topic in topics]
         if not any(moved):
             break
-    return {id: frozenset(parts) for id, parts in found.items()}
+    return {id: frozenset(parts) for id, parts in targets.items()}
 
 
-def _even_out(topic: TopicId, subscribers: list[str], found: dict[str, set[Part]]) -> bool:
+def _even_out(topic: TopicId, subscribers: list[str], targets: dict[str, set[Part]]) -> bool:
     """Move partitions of one topic from the member with the most partitions to the one with the
     fewest, until they are even. Returns whether any was moved."""
     has_moved = False
     while True:
-        givers = [id for id in subscribers if any(part[0] == topic for part in found[id])]
+        givers = [id for id in subscribers if any(part[0] == topic for part in targets[id])]
         if not givers:
             return has_moved
-        most = max(givers, key=lambda each: (len(found[each]), each))
-        least = min(subscribers, key=lambda each: (len(found[each]), each))
-        if len(found[most]) - len(found[least]) <= 1:
+        most = max(givers, key=lambda id: (len(targets[id]), id))
+        least = min(subscribers, key=lambda id: (len(targets[id]), id))
+        if len(targets[most]) - len(targets[least]) <= 1:
             return has_moved
-        part = max(part for part in found[most] if part[0] == topic)
-        found[most].discard(part)
-        found[least].add(part)
+        part = max(part for part in targets[most] if part[0] == topic)
+        targets[most].discard(part)
+        targets[least].add(part)
         has_moved = True

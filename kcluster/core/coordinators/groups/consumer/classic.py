@@ -69,7 +69,7 @@ def join(
     subscription = _subscription(protocols[0][1])
     with Draft(shard, group) as draft:
         before = _find(draft, request, member_id, subscription)
-        said = msgspec.structs.replace(
+        updated = msgspec.structs.replace(
             before,
             client_id=terms.client_id,
             client_host=terms.client_host,
@@ -79,7 +79,7 @@ def join(
             classic=ClassicTerms(request.session_timeout_ms, protocols),
         )
         owned = conversion.parts_of(subscription.owned, shard.image())
-        member = transitions.advance_group(draft, before, said, owned, turn, sees)
+        member = transitions.advance_group(draft, before, updated, owned, turn, sees)
 
         def joined(later: Turn) -> None:
             for kind in (ClockKind.JOIN, ClockKind.REBALANCE):

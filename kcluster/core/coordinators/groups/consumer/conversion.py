@@ -71,9 +71,9 @@ def draft_of(
     """Return a draft for changes of a group of the class `kind`. If `creates`, the group is created
     when it does not exist, and a classic group is converted if that is allowed. Raises ApiError
     with GROUP_ID_NOT_FOUND."""
-    found = shard.find_any(group_id)
-    if isinstance(found, ConsumerGroup) and type(found) is kind:
-        return Draft(shard, found)
+    existing = shard.find_any(group_id)
+    if isinstance(existing, ConsumerGroup) and type(existing) is kind:
+        return Draft(shard, existing)
     group = kind(group_id, shard.offsets_of(group_id))
     if not shard.exists(group_id):
         if not creates:
@@ -82,17 +82,19 @@ def draft_of(
         shard.check_room_for(group_id)
         return Draft(shard, group)
     # A classic group becomes a streams group only while it has no members (KIP-1071).
-    if not (creates and isinstance(found, Group) and (found.is_empty or kind is ConsumerGroup)):
+    if not (
+        creates and isinstance(existing, Group) and (existing.is_empty or kind is ConsumerGroup)
+    ):
         text = f"Group {group_id} is not a {kind.TYPE} group."
         raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, text)
     before = [classic_records.group_tombstone(group_id, turn.wall_ms)]
     draft = Draft(shard, group, before)
-    if not found.is_empty:
-        _check_upgrade(shard, found)
-        _take_over(draft, found, turn)
-    elif found.generation:
-        draft.add(draft.records.epoch_entry(shard, group, found.generation, 0))
-    draft.then.append(lambda later: _end_classic(shard, found, group, later))
+    if not existing.is_empty:
+        _check_upgrade(shard, existing)
+        _take_over(draft, existing, turn)
+    elif existing.generation:
+        draft.add(draft.records.epoch_entry(shard, group, existing.generation, 0))
+    draft.then.append(lambda later: _end_classic(shard, existing, group, later))
     return draft
 
 
@@ -232,8 +234,8 @@ def downgrade(
     if rebalances:
         classic.handovers = handovers_of(group)
     turn.trace(traces.GroupConverted(group.id, "classic", len(classic.members)))
-    for each in classic.members.values():
-        rebalance.renew_session(shard, each, turn)
+    for remaining in classic.members.values():
+        rebalance.renew_session(shard, remaining, turn)
     if rebalances:
         reason = f"{', '.join(sorted(gone))}: {cause}; only classic members are left"
         rebalance.rebalance_or_join(shard, classic, turn, reason)

@@ -67,7 +67,7 @@ class Draft:
             group.written_end = base_offset + len(batch)
             shard.groups[group.id] = group
         self._was = None
-        for each in self.then:
-            each(turn)
+        for callback in self.then:
+            callback(turn)
         if not self.has_records:
             shard.when_committed(turn, group.written_end, done)

@@ -177,7 +177,9 @@ class ConsumerGroup:
             return ConsumerGroupState.EMPTY
         if facts.epoch > facts.assignment_epoch:
             return ConsumerGroupState.ASSIGNING
-        if all(each.is_reconciled_to(facts.assignment_epoch) for each in facts.members.values()):
+        if all(
+            member.is_reconciled_to(facts.assignment_epoch) for member in facts.members.values()
+        ):
             return ConsumerGroupState.STABLE
         return ConsumerGroupState.RECONCILING
 

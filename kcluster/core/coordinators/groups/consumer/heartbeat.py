@@ -127,8 +127,8 @@ def _stay(
         before = transitions.find_member(
             draft, member_id, request.instance_id, request.member_epoch, owned
         )
-        said = _said(before, request, client_id, client_host)
-        member = transitions.advance_group(draft, before, said, owned, turn, sees)
+        updated = _said(before, request, client_id, client_host)
+        member = transitions.advance_group(draft, before, updated, owned, turn, sees)
 
         def alive(later: Turn) -> None:
             if before.classic is not None:
@@ -165,7 +165,7 @@ def _owned(request: ConsumerGroupHeartbeatRequest) -> set[Part] | None:
     if request.topic_partitions is None:
         return None
     return {
-        (each.topic_id, index) for each in request.topic_partitions for index in each.partitions
+        (topic.topic_id, index) for topic in request.topic_partitions for index in topic.partitions
     }
 
 

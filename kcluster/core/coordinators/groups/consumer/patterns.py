@@ -38,8 +38,8 @@ def resolve(pattern: str, topics: Iterable[str], sees: Sees = None) -> tuple[str
     """Return the sorted names of the topics that match `pattern` and that the client may see.
     Raises ApiError if the pattern is invalid."""
     compiled = _compile(pattern)
-    found = sorted(topic for topic in topics if compiled.fullmatch(topic) is not None)
-    return tuple(found if sees is None else filter(sees, found))
+    matches = sorted(topic for topic in topics if compiled.fullmatch(topic) is not None)
+    return tuple(matches if sees is None else filter(sees, matches))
 
 
 def _compile(pattern: str) -> Any:

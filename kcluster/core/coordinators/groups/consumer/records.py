@@ -134,11 +134,11 @@ def group_tombstones(group: ConsumerGroup) -> list[Entry]:
     id = group.id
     members = list(group.facts.members)
     return [
-        *((wire.ConsumerGroupCurrentMemberAssignmentKey(id, each), None) for each in members),
-        *((wire.ConsumerGroupTargetAssignmentMemberKey(id, each), None) for each in members),
+        *((wire.ConsumerGroupCurrentMemberAssignmentKey(id, member), None) for member in members),
+        *((wire.ConsumerGroupTargetAssignmentMemberKey(id, member), None) for member in members),
         (wire.ConsumerGroupTargetAssignmentMetadataKey(id), None),
-        *((wire.ConsumerGroupMemberMetadataKey(id, each), None) for each in members),
-        *(pattern_entry(id, each, None) for each in group.facts.patterns),
+        *((wire.ConsumerGroupMemberMetadataKey(id, member), None) for member in members),
+        *(pattern_entry(id, pattern, None) for pattern in group.facts.patterns),
         (wire.ConsumerGroupMetadataKey(id), None),
     ]
 
@@ -166,8 +166,8 @@ def replay(group: ConsumerGroup, key: Key, value: Value | None) -> None:
     match key:
         case wire.ConsumerGroupMetadataKey():
             if value is not None:
-                told = cast(wire.ConsumerGroupMetadataValue, value)
-                facts.epoch, facts.metadata_hash = told.epoch, told.metadata_hash
+                metadata = cast(wire.ConsumerGroupMetadataValue, value)
+                facts.epoch, facts.metadata_hash = metadata.epoch, metadata.metadata_hash
         case wire.ConsumerGroupPartitionMetadataKey():
             # Written by Kafka before 4.1. The next heartbeat reads the topics from the metadata.
             group.is_stale = True
@@ -189,23 +189,23 @@ def replay(group: ConsumerGroup, key: Key, value: Value | None) -> None:
             else:
                 target = cast(wire.ConsumerGroupTargetAssignmentMemberValue, value)
                 facts.target[member_id] = frozenset(
-                    (each.topic_id, index)
-                    for each in target.topic_partitions
-                    for index in each.partitions
+                    (topic.topic_id, index)
+                    for topic in target.topic_partitions
+                    for index in topic.partitions
                 )
         case wire.ConsumerGroupCurrentMemberAssignmentKey(_, member_id):
             if value is None:
                 group.drop_assignment(member_id)
             else:
-                stands = cast(wire.ConsumerGroupCurrentMemberAssignmentValue, value)
-                group.put_member(_standing(known_member(group, member_id), stands))
+                current = cast(wire.ConsumerGroupCurrentMemberAssignmentValue, value)
+                group.put_member(_standing(known_member(group, member_id), current))
         case wire.ConsumerGroupRegularExpressionKey(_, pattern):
             if value is None:
                 facts.patterns.pop(pattern, None)
             else:
-                found = cast(wire.ConsumerGroupRegularExpressionValue, value)
+                resolved = cast(wire.ConsumerGroupRegularExpressionValue, value)
                 facts.patterns[pattern] = Resolved(
-                    tuple(found.topics), found.version, found.timestamp
+                    tuple(resolved.topics), resolved.version, resolved.timestamp
                 )
 
 
@@ -214,48 +214,51 @@ def known_member(group: ConsumerGroup, member_id: str) -> ConsumerMember:
 
 
 def _introduced(
-    member: ConsumerMember, said: wire.ConsumerGroupMemberMetadataValue
+    member: ConsumerMember, value: wire.ConsumerGroupMemberMetadataValue
 ) -> ConsumerMember:
-    classic = said.classic_member_metadata
+    classic = value.classic_member_metadata
     return msgspec.structs.replace(
         member,
-        instance_id=said.instance_id,
-        rack_id=said.rack_id,
-        client_id=said.client_id,
-        client_host=said.client_host,
-        topics=tuple(said.subscribed_topic_names),
-        pattern=said.subscribed_topic_regex,
-        rebalance_timeout_ms=said.rebalance_timeout_ms,
-        assignor=said.server_assignor,
+        instance_id=value.instance_id,
+        rack_id=value.rack_id,
+        client_id=value.client_id,
+        client_host=value.client_host,
+        topics=tuple(value.subscribed_topic_names),
+        pattern=value.subscribed_topic_regex,
+        rebalance_timeout_ms=value.rebalance_timeout_ms,
+        assignor=value.server_assignor,
         classic=None
         if classic is None
         else ClassicTerms(
             classic.session_timeout_ms,
-            tuple((each.name, bytes(each.metadata)) for each in classic.supported_protocols),
+            tuple(
+                (protocol.name, bytes(protocol.metadata))
+                for protocol in classic.supported_protocols
+            ),
         ),
     )
 
 
 def _standing(
-    member: ConsumerMember, stands: wire.ConsumerGroupCurrentMemberAssignmentValue
+    member: ConsumerMember, value: wire.ConsumerGroupCurrentMemberAssignmentValue
 ) -> ConsumerMember:
     return msgspec.structs.replace(
         member,
-        epoch=stands.member_epoch,
-        previous_epoch=stands.previous_member_epoch,
-        state=_STATES.get(stands.state, MemberState.UNKNOWN),
-        assigned=_held(stands.assigned_partitions, stands.member_epoch),
-        revoking=_held(stands.partitions_pending_revocation, stands.member_epoch),
+        epoch=value.member_epoch,
+        previous_epoch=value.previous_member_epoch,
+        state=_STATES.get(value.state, MemberState.UNKNOWN),
+        assigned=_held(value.assigned_partitions, value.member_epoch),
+        revoking=_held(value.partitions_pending_revocation, value.member_epoch),
     )
 
 
-def _held(told: list[wire.TopicPartitions], epoch: int) -> dict[Part, int]:
+def _held(topics: list[wire.TopicPartitions], epoch: int) -> dict[Part, int]:
     """Return {partition: the epoch in which it was assigned} from a record. Records of Kafka before
     4.3 have no epochs for partitions, so the member's `epoch` is used instead."""
     held: dict[Part, int] = {}
-    for each in told:
-        epochs = each.assignment_epochs
-        for at, index in enumerate(each.partitions):
-            is_told = epochs is not None and at < len(epochs)
-            held[each.topic_id, index] = epochs[at] if epochs is not None and is_told else epoch
+    for topic in topics:
+        epochs = topic.assignment_epochs
+        for at, index in enumerate(topic.partitions):
+            has_epoch = epochs is not None and at < len(epochs)
+            held[topic.topic_id, index] = epochs[at] if epochs is not None and has_epoch else epoch
     return held

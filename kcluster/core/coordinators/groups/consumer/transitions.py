@@ -178,7 +178,7 @@ def move(
 def _resolve_patterns(draft: Draft, turn: Turn, sees: patterns.Sees) -> None:
     """Find the topics that match each pattern. Patterns without a subscriber are deleted."""
     group = draft.group
-    wanted = {each.pattern for each in group.members.values() if each.pattern}
+    wanted = {member.pattern for member in group.members.values() if member.pattern}
     image = draft.shard.image()
     for pattern in sorted({*wanted, *group.facts.patterns}):
         known = group.facts.patterns.get(pattern)
@@ -326,15 +326,15 @@ def fence(
     """Remove members; their partitions are then free. If only classic members are left, the group
     becomes a classic one. Raises ApiError when nobody was removed."""
     gone = list(members)
-    told = done if done is not None else lambda later, error: None
+    callback = done if done is not None else lambda later, error: None
     if conversion.may_downgrade(shard, group, {member.id for member in gone}):
-        conversion.downgrade(shard, group, {member.id for member in gone}, turn, cause, told)
+        conversion.downgrade(shard, group, {member.id for member in gone}, turn, cause, callback)
         tracing.removed(shard, group, gone, cause, turn)
         return
     with Draft(shard, group) as draft:
         for member in gone:
             draft.add(*draft.records.member_tombstones(group.id, member.id))
-        wanted = {each.pattern for each in group.members.values()}
+        wanted = {remaining.pattern for remaining in group.members.values()}
         for pattern in sorted(set(group.facts.patterns) - wanted):
             draft.add(pattern_entry(group.id, pattern, None))
         draft.then.append(lambda later: tracing.removed(shard, group, gone, cause, later))
@@ -349,4 +349,4 @@ def fence(
             tracing.settle_if_over(shard, group, later)
 
         draft.then.append(let_go)
-        draft.commit(turn, told)
+        draft.commit(turn, callback)

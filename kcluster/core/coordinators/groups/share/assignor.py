@@ -25,14 +25,16 @@ def assign(
     pools: dict[tuple[str, ...], list[Part]] = {}
     for topic, index in sorted(partitions):
         if topic not in readers:
-            readers[topic] = tuple(sorted(id for id, its in subscriptions.items() if topic in its))
+            readers[topic] = tuple(
+                sorted(id for id, topics in subscriptions.items() if topic in topics)
+            )
         pools.setdefault(readers[topic], []).append((topic, index))
     pools.pop((), None)
-    found: dict[str, set[Part]] = {id: set() for id in subscriptions}
+    targets: dict[str, set[Part]] = {id: set() for id in subscriptions}
     for ids, parts in pools.items():
         # The members that have least so far come first, because they may get one partition more.
-        members = sorted(ids, key=lambda each: len(found[each]))
+        members = sorted(ids, key=lambda id: len(targets[id]))
         sharing = -(-len(members) // len(parts))
         for place in range(len(parts) * sharing):
-            found[members[place % len(members)]].add(parts[place // sharing])
-    return {id: frozenset(parts) for id, parts in found.items()}
+            targets[members[place % len(members)]].add(parts[place // sharing])
+    return {id: frozenset(parts) for id, parts in targets.items()}

@@ -145,10 +145,10 @@ class ShareGroup:
                 self.states = States(
                     _parts(states.initialized_topics),
                     _parts(states.initializing_topics),
-                    frozenset(each.topic_id for each in states.deleting_topics),
+                    frozenset(topic.topic_id for topic in states.deleting_topics),
                 )
                 self.is_stale = True
 
 
 def _parts(topics: Iterable[TopicPartition | wire.TopicPartitionsInfo]) -> frozenset[Part]:
-    return frozenset((each.topic_id, index) for each in topics for index in each.partitions)
+    return frozenset((topic.topic_id, index) for topic in topics for index in topic.partitions)

@@ -85,7 +85,7 @@ def heartbeat(
         )
         if epoch != group.epoch or request.subscribed_topic_names is not None:
             parts = by_topic(group.target.get(member_id, ()))
-            response.assignment = Assignment([TopicPartitions(*each) for each in parts])
+            response.assignment = Assignment([TopicPartitions(*topic) for topic in parts])
 
     def committed(later: Turn, error: ErrorCode) -> None:
         respond(later, ShareGroupHeartbeatResponse(error_code=error) if error else response)
@@ -135,10 +135,12 @@ def _stay(
     known = group.members.get(member_id)
     before = known or Subscription(rack_id=None)
     topics = before.subscribed_topic_names if names is None else sorted(set(names))
-    said = Subscription(request.rack_id or before.rack_id, client_id, client_host, topics)
-    if said != known or group.is_stale:
+    subscription = Subscription(request.rack_id or before.rack_id, client_id, client_host, topics)
+    if subscription != known or group.is_stale:
         change = MemberChange.SUBSCRIBED if topics != before.subscribed_topic_names else ""
-        _advance(table, group, member_id, said, change if known else MemberChange.JOINED, turn)
+        _advance(
+            table, group, member_id, subscription, change if known else MemberChange.JOINED, turn
+        )
 
 
 def _remove(table: ShareTable, group: ShareGroup, member_id: str, change: str, turn: Turn) -> None:
@@ -150,7 +152,7 @@ def _advance(
     table: ShareTable,
     group: ShareGroup,
     member_id: str,
-    said: Subscription | None,
+    subscription: Subscription | None,
     change: str,
     turn: Turn,
 ) -> None:
@@ -158,16 +160,20 @@ def _advance(
     `change` is what the member has done, if anything. Raises ApiError."""
     image = table.broker.image
     known = group.members.get(member_id)
-    members = {id: its for id, its in {**group.members, member_id: said}.items() if its is not None}
+    members = {
+        id: member
+        for id, member in {**group.members, member_id: subscription}.items()
+        if member is not None
+    }
     subscriptions = {
         id: {
             TopicId(image.topics[name].id)
-            for name in its.subscribed_topic_names
+            for name in member.subscribed_topic_names
             if name in image.topics
         }
-        for id, its in members.items()
+        for id, member in members.items()
     }
-    entries = [group.member_entry(member_id, said)] if said != known else []
+    entries = [group.member_entry(member_id, subscription)] if subscription != known else []
     moves = _moves(group, assign(subscriptions, group.states.initialized))
     if moves or change:
         entries += [*moves, group.epoch_entry()]
@@ -181,7 +187,7 @@ def _advance(
         table.write(turn, group, entries)
     group.is_stale = False
     if moves or change:
-        client_id = (said or known or Subscription()).client_id
+        client_id = (subscription or known or Subscription()).client_id
         name = traces.clipped(member_name(member_id, client_id, None)) if change else ""
         id = traces.clipped(group.id)
         turn.trace(traces.ShareGroupChanged(id, group.epoch, len(members), name, change))

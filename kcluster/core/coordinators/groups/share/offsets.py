@@ -35,8 +35,8 @@ AGAIN_MS: Final = 500
 
 def partitions_of(image: ClusterImage, topics: Iterable[TopicId]) -> frozenset[Part]:
     """Return all partitions of the given topics. Topics that do not exist are left out."""
-    found = filter(None, map(image.topic_by_id, topics))
-    return frozenset((TopicId(topic.id), index) for topic in found for index in topic.partitions)
+    existing = filter(None, map(image.topic_by_id, topics))
+    return frozenset((TopicId(topic.id), index) for topic in existing for index in topic.partitions)
 
 
 # --- requests of administrators -----------------------------------------------------------
@@ -108,10 +108,19 @@ def carry_out(
 
     def send(later: Turn, commands: list[Command]) -> None:
         def responded(when: Turn, results: list[Result]) -> None:
-            send(when, [each for each, its in zip(commands, results, strict=True) if its.error])
+            send(
+                when,
+                [
+                    command
+                    for command, result in zip(commands, results, strict=True)
+                    if result.error
+                ],
+            )
 
         commands = [
-            each for each in commands if each.key.topic_id in table.broker.image.topic_names
+            command
+            for command in commands
+            if command.key.topic_id in table.broker.image.topic_names
         ]
         if commands and table.has(group):
             table.broker.ask_all(later, commands, responded)

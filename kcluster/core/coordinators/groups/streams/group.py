@@ -56,10 +56,10 @@ def parts_of(*lists: Iterable[wire.TaskIds]) -> frozenset[Part]:
     """Merge the lists of active, standby and warm-up tasks of a message or a record into one set,
     in which each task is tagged with its role."""
     return frozenset(
-        part_of(role, (each.subtopology_id, index))
+        part_of(role, (ids.subtopology_id, index))
         for role, listed in zip(ROLES, lists, strict=True)
-        for each in listed
-        for index in each.partitions
+        for ids in listed
+        for index in ids.partitions
     )
 
 
@@ -174,11 +174,11 @@ class StreamsGroup(ConsumerGroup):
             topics: dict[str, list[int]] = {}
             for name, index in self.partitions_of(member.assigned, image, role):
                 topics.setdefault(name, []).append(index)
-            return [wire.TopicPartition(*each) for each in topics.items()]
+            return [wire.TopicPartition(*item) for item in topics.items()]
 
         # Each decision that changes the group replaces its facts.
         if self._endpoints is None or self._endpoints[0] is not self.facts:
-            found = [
+            endpoints = [
                 wire.EndpointToPartitions(
                     wire.Endpoint(*member.streams.endpoint),
                     listed(member, ACTIVE),
@@ -187,8 +187,8 @@ class StreamsGroup(ConsumerGroup):
                 for _, member in sorted(self.members.items())
                 if member.streams.endpoint is not None
             ]
-            epoch = zlib.crc32(msgspec.msgpack.encode(found)) >> 1 if found else 0
-            self._endpoints = self.facts, epoch, found
+            epoch = zlib.crc32(msgspec.msgpack.encode(endpoints)) >> 1 if endpoints else 0
+            self._endpoints = self.facts, epoch, endpoints
         return self._endpoints[1:]
 
     # --- members --------------------------------------------------------------------------
@@ -199,10 +199,10 @@ class StreamsGroup(ConsumerGroup):
         process_id = self.members[member_id].streams.process_id
         roles = [_in_role(role, part) for role in ROLES]
         return super().is_free(part, member_id) and not any(
-            each in other.assigned or each in other.revoking
+            variant in other.assigned or variant in other.revoking
             for other in self.members.values()
             if other.streams.process_id == process_id and other.id != member_id
-            for each in roles
+            for variant in roles
         )
 
     def step(
@@ -212,7 +212,7 @@ class StreamsGroup(ConsumerGroup):
         member changes its role in one step, so that the member keeps its state open. A standby task
         goes on until it becomes active, and an active task becomes a standby task in the response
         that revokes it."""
-        promoted = {each for each in member.assigned if _in_role(ACTIVE, each) in target} - target
+        promoted = {task for task in member.assigned if _in_role(ACTIVE, task) in target} - target
         moved = super().step(member, target | promoted, owned)
         if moved is member:
             return member

@@ -67,7 +67,7 @@ def check(request: StreamsGroupHeartbeatRequest) -> None:
     lists = request.active_tasks, request.standby_tasks, request.warmup_tasks
     names = request.member_id, request.group_id, request.instance_id, request.rack_id
     rules = [
-        (any(each.source_topic_regex for each in subtopologies),
+        (any(sub.source_topic_regex for sub in subtopologies),
          "Regular expressions for source topics are not supported yet."),
         *((text == "", f"{name}Id can't be empty.")
           for name, text in zip(("Member", "Group", "Instance", "Rack"), names, strict=True)),
@@ -147,8 +147,8 @@ def heartbeat(
             shard, group, group.facts.static.get(request.instance_id or "", member_id)
         )
         before = transitions.find_member(draft, member_id, request.instance_id, epoch, owned)
-        said = _said(before, request, client_id, client_host)
-        member = _advance(draft, group, request, before, said, owned, turn)
+        updated = _said(before, request, client_id, client_host)
+        member = _advance(draft, group, request, before, updated, owned, turn)
         if request.shutdown_application:
             group.shutdown_by = member_id
         draft.then.append(lambda later: transitions.renew_session(shard, group, member, later))
@@ -194,21 +194,21 @@ def _advance(
     group: StreamsGroup,
     request: StreamsGroupHeartbeatRequest,
     before: ConsumerMember,
-    said: ConsumerMember,
+    updated: ConsumerMember,
     owned: Collection[Part] | None,
     turn: Turn,
 ) -> ConsumerMember:
     """Apply a member's request, and advance the group as `transitions.advance_group` does."""
-    shard, is_new, cause = draft.shard, said.id not in group.members, ""
+    shard, is_new, cause = draft.shard, updated.id not in group.members, ""
     if request.topology is not None:
         _take_topology(draft, group, request.topology)
-    if is_new or said != before:
-        draft.add(records.member_entry(group.id, said))
+    if is_new or updated != before:
+        draft.add(records.member_entry(group.id, updated))
     if is_new:
-        cause = f"{said.id} joined"
-        draft.then.append(lambda later: tracing.subscribed(group, said, later, is_new=True))
-    elif _for_assignor(said) != _for_assignor(before):
-        cause = f"{said.id} has another process, rack or tags"
+        cause = f"{updated.id} joined"
+        draft.then.append(lambda later: tracing.subscribed(group, updated, later, is_new=True))
+    elif _for_assignor(updated) != _for_assignor(before):
+        cause = f"{updated.id} has another process, rack or tags"
     configured = group.configured(shard.image())
     _take_tasks(group, configured, request, [p for p in owned or () if p not in before.assigned])
     basis = group.basis(shard.settings, shard.image())
@@ -228,18 +228,18 @@ def _for_assignor(member: ConsumerMember) -> tuple[object, ...]:
     return member.rack_id, msgspec.structs.replace(member.streams, endpoint=None)
 
 
-def _take_topology(draft: Draft, group: StreamsGroup, said: Topology) -> None:
+def _take_topology(draft: Draft, group: StreamsGroup, sent: Topology) -> None:
     """Store the first topology. Raises ApiError for another one, unless it has an older epoch."""
-    said = Topology(said.epoch, sorted(said.subtopologies, key=lambda each: each.subtopology_id))
+    sent = Topology(sent.epoch, sorted(sent.subtopologies, key=lambda sub: sub.subtopology_id))
     if group.assignment_epoch == NO_EPOCH:
-        draft.add(records.topology_entry(group.id, said))
+        draft.add(records.topology_entry(group.id, sent))
         # Members that wait for the first assignment need an epoch, and 0 would mean that they join.
         first = max(group.epoch, 1)
         draft.add(
             records.epoch_entry(draft.shard, group, first, 0),
             records.target_epoch_entry(group.id, first, 0),
         )
-    elif said.epoch >= group.facts.topology.epoch and said != group.facts.topology:
+    elif sent.epoch >= group.facts.topology.epoch and sent != group.facts.topology:
         raise ApiError(ErrorCode.INVALID_REQUEST, "Topology updates are not supported yet.")
 
 
@@ -263,15 +263,15 @@ def _take_tasks(
                     f"subtopology: {counts[name]}"
                 )
             raise ApiError(ErrorCode.INVALID_REQUEST, text)
-    for known, said in (
+    for known, reported in (
         (group.task_offsets, request.task_offsets),
         (group.task_end_offsets, request.task_end_offsets),
     ):
-        if said is not None:
+        if reported is not None:
             known[request.member_id] = {
-                (each.subtopology_id, each.partition): each.offset
-                for each in said
-                if 0 <= each.partition < counts.get(each.subtopology_id, 0)
+                (task.subtopology_id, task.partition): task.offset
+                for task in reported
+                if 0 <= task.partition < counts.get(task.subtopology_id, 0)
             }
 
 

@@ -69,7 +69,7 @@ def member_entry(group_id: str, member: ConsumerMember) -> Entry:
             terms.topology_epoch,
             terms.process_id,
             terms.endpoint and Endpoint(*terms.endpoint),
-            [KeyValue(*each) for each in terms.tags],
+            [KeyValue(*tag) for tag in terms.tags],
         )
     )
 
@@ -94,12 +94,12 @@ def current_entry(group_id: str, member: ConsumerMember) -> Entry:
 
 def _told(held: Held) -> list[list[wire.HeldTaskIds]]:
     lists = [
-        [wire.HeldTaskIds(each.subtopology_id, each.partitions) for each in listed]
+        [wire.HeldTaskIds(ids.subtopology_id, ids.partitions) for ids in listed]
         for listed in task_lists(held)
     ]
-    for each in lists[0]:
-        tasks = ((each.subtopology_id, index) for index in each.partitions)
-        each.assignment_epochs = [held[part_of(ACTIVE, task)] for task in tasks]
+    for active in lists[0]:
+        tasks = ((active.subtopology_id, index) for index in active.partitions)
+        active.assignment_epochs = [held[part_of(ACTIVE, task)] for task in tasks]
     return lists
 
 
@@ -131,7 +131,7 @@ def replay(group: StreamsGroup, key: Key, value: Value | None) -> None:
         case wire.StreamsGroupTopologyValue(epoch, subtopologies):
             facts.topology = Topology(epoch, subtopologies)
             facts.inputs = {
-                each.subtopology_id: sorted(set(inputs_of(each))) for each in subtopologies
+                sub.subtopology_id: sorted(set(inputs_of(sub))) for sub in subtopologies
             }
             group.is_stale = True
         case wire.StreamsGroupMetadataValue(epoch, hashed, validated_epoch, configs):
@@ -158,44 +158,44 @@ def address(endpoint: Endpoint | None) -> tuple[str, int] | None:
 
 
 def _introduced(
-    member: ConsumerMember, said: wire.StreamsGroupMemberMetadataValue
+    member: ConsumerMember, value: wire.StreamsGroupMemberMetadataValue
 ) -> ConsumerMember:
     return msgspec.structs.replace(
         member,
-        instance_id=said.instance_id,
-        rack_id=said.rack_id,
-        client_id=said.client_id,
-        client_host=said.client_host,
-        rebalance_timeout_ms=said.rebalance_timeout_ms,
+        instance_id=value.instance_id,
+        rack_id=value.rack_id,
+        client_id=value.client_id,
+        client_host=value.client_host,
+        rebalance_timeout_ms=value.rebalance_timeout_ms,
         streams=StreamsTerms(
-            said.process_id,
-            said.topology_epoch,
-            tuple((each.key, each.value) for each in said.client_tags),
-            address(said.user_endpoint),
+            value.process_id,
+            value.topology_epoch,
+            tuple((tag.key, tag.value) for tag in value.client_tags),
+            address(value.user_endpoint),
         ),
     )
 
 
 def _standing(
-    member: ConsumerMember, stands: wire.StreamsGroupCurrentMemberAssignmentValue
+    member: ConsumerMember, value: wire.StreamsGroupCurrentMemberAssignmentValue
 ) -> ConsumerMember:
     def held(*lists: list[wire.HeldTaskIds]) -> Held:
         # Only active tasks have an epoch of their own.
-        found = dict.fromkeys(sorted(parts_of(*lists)), stands.member_epoch)
-        for each in lists[0]:
-            for index, since in zip(each.partitions, each.assignment_epochs or (), strict=False):
-                found[part_of(ACTIVE, (each.subtopology_id, index))] = since
-        return found
+        epochs = dict.fromkeys(sorted(parts_of(*lists)), value.member_epoch)
+        for ids in lists[0]:
+            for index, since in zip(ids.partitions, ids.assignment_epochs or (), strict=False):
+                epochs[part_of(ACTIVE, (ids.subtopology_id, index))] = since
+        return epochs
 
     return msgspec.structs.replace(
         member,
-        epoch=stands.member_epoch,
-        previous_epoch=stands.previous_member_epoch,
-        state=_STATES.get(stands.state, MemberState.UNKNOWN),
-        assigned=held(stands.active_tasks, stands.standby_tasks, stands.warmup_tasks),
+        epoch=value.member_epoch,
+        previous_epoch=value.previous_member_epoch,
+        state=_STATES.get(value.state, MemberState.UNKNOWN),
+        assigned=held(value.active_tasks, value.standby_tasks, value.warmup_tasks),
         revoking=held(
-            stands.active_tasks_pending_revocation,
-            stands.standby_tasks_pending_revocation,
-            stands.warmup_tasks_pending_revocation,
+            value.active_tasks_pending_revocation,
+            value.standby_tasks_pending_revocation,
+            value.warmup_tasks_pending_revocation,
         ),
     )

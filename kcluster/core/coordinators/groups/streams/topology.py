@@ -52,29 +52,29 @@ class _MispartitionedError(Exception):
 
 def required_topics(subtopologies: Sequence[Subtopology]) -> frozenset[str]:
     """Return the names of a topology's source topics and internal topics."""
-    sources = frozenset(name for each in subtopologies for name in each.source_topics)
+    sources = frozenset(name for sub in subtopologies for name in sub.source_topics)
     return sources.union(_internal(subtopologies))
 
 
 def check(subtopologies: Sequence[Subtopology]) -> None:
     """Raise ApiError with STREAMS_INVALID_TOPOLOGY if no topics can make the topology work."""
-    if len({each.subtopology_id for each in subtopologies}) < len(subtopologies):
+    if len({sub.subtopology_id for sub in subtopologies}) < len(subtopologies):
         raise _invalid("Two subtopologies have the same id.")
-    for each in subtopologies:
-        if not inputs_of(each):
-            raise _invalid(f"No source topics found for subtopology {each.subtopology_id}")
-        for topic in each.state_changelog_topics:
+    for sub in subtopologies:
+        if not inputs_of(sub):
+            raise _invalid(f"No source topics found for subtopology {sub.subtopology_id}")
+        for topic in sub.state_changelog_topics:
             if topic.partitions:
                 raise _invalid(
                     f"Changelog topic {topic.name} must have an undefined partition count, "
                     f"but it is set to {topic.partitions}."
                 )
-        for topic in (*each.repartition_source_topics, *each.state_changelog_topics):
+        for topic in (*sub.repartition_source_topics, *sub.state_changelog_topics):
             if problem := topic_name_problem(topic.name):
                 raise _invalid(problem)
             if topic.partitions < 0:
                 raise _invalid(f"Topic {topic.name} cannot have {topic.partitions} partitions.")
-        _copartitioned(each)
+        _copartitioned(sub)
     _repartition_counts(subtopologies, dict.fromkeys(required_topics(subtopologies), 1))
 
 
@@ -83,7 +83,7 @@ def configure(
 ) -> ConfiguredTopology:
     """Derive the tasks and the internal topics of a topology that has passed `validate_topology`.
     `counts` has the number of partitions of each required topic that exists."""
-    absent = {name for each in subtopologies for name in each.source_topics if name not in counts}
+    absent = {name for sub in subtopologies for name in sub.source_topics if name not in counts}
     if absent:
         text = f"Source topics {_summary(absent)} are missing."
         return ConfiguredTopology(status=Status(StatusCode.MISSING_SOURCE_TOPICS, text))
@@ -97,7 +97,9 @@ def configure(
             name,
             partitions[name],
             topic.replication_factor or -1,
-            configs=[CreatableTopicConfig(each.key, each.value) for each in topic.topic_configs],
+            configs=[
+                CreatableTopicConfig(config.key, config.value) for config in topic.topic_configs
+            ],
         )
         for name, topic in sorted(_internal(subtopologies).items())
         if name not in counts
@@ -115,8 +117,8 @@ def _decide(
     decided = _repartition_counts(subtopologies, counts)
     fixed = _fixed(subtopologies)
     fixed_counts = {counts.get(name, count) for name, count in fixed.items()}
-    for each in _in_order(subtopologies):
-        for names in _copartitioned(each):
+    for sub in _in_order(subtopologies):
+        for names in _copartitioned(sub):
             group = {name: counts.get(name) or decided[name] for name in names}
             external = {name: count for name, count in group.items() if name not in decided}
             # Without an external topic, Kafka follows the fixed topics of the whole topology, even
@@ -137,10 +139,10 @@ def _decide(
                 if name in decided:
                     decided[name] = count
     tasks = {}
-    for each in _in_order(subtopologies):
-        count = max(counts.get(name) or decided[name] for name in inputs_of(each))
-        tasks[each.subtopology_id] = count
-        decided.update((topic.name, count) for topic in each.state_changelog_topics)
+    for sub in _in_order(subtopologies):
+        count = max(counts.get(name) or decided[name] for name in inputs_of(sub))
+        tasks[sub.subtopology_id] = count
+        decided.update((topic.name, count) for topic in sub.state_changelog_topics)
     partitions = {name: fixed.get(name) or decided[name] for name in _internal(subtopologies)}
     for name, count in sorted(partitions.items()):
         if counts.get(name, count) != count:
@@ -163,10 +165,10 @@ def _repartition_counts(
     ordered, decided = _in_order(subtopologies), _fixed(subtopologies)
     readers: dict[str, list[int]] = {}
     queue = []
-    for place, each in enumerate(ordered):
-        for topic in each.repartition_source_topics:
+    for place, sub in enumerate(ordered):
+        for topic in sub.repartition_source_topics:
             readers.setdefault(topic.name, []).append(place)
-        if each.source_topics or any(name in decided for name in inputs_of(each)):
+        if sub.source_topics or any(name in decided for name in inputs_of(sub)):
             queue.append((0, place))
     waiting = dict(enumerate(ordered))
     while queue:
@@ -182,7 +184,7 @@ def _repartition_counts(
                 decided[name] = count
                 for reader in readers.get(name, ()):
                     heappush(queue, (round + (reader < place), reader))
-    if any(name not in decided for each in ordered for name in each.repartition_sink_topics):
+    if any(name not in decided for sub in ordered for name in sub.repartition_sink_topics):
         raise _invalid(
             f"{UNKNOWN_COUNTS}. There may be loops in the topology that cannot be resolved."
         )
@@ -212,25 +214,25 @@ def _copartitioned(subtopology: Subtopology) -> list[list[str]]:
 
 def _in_order(subtopologies: Sequence[Subtopology]) -> list[Subtopology]:
     """Sort subtopologies by their numeric ids, because Kafka Streams sends them in any order."""
-    return sorted(subtopologies, key=lambda each: (len(each.subtopology_id), each.subtopology_id))
+    return sorted(subtopologies, key=lambda sub: (len(sub.subtopology_id), sub.subtopology_id))
 
 
 def inputs_of(subtopology: Subtopology) -> list[str]:
     """Return the source topics and the repartition topics that a subtopology reads."""
-    return subtopology.source_topics + [each.name for each in subtopology.repartition_source_topics]
+    return subtopology.source_topics + [info.name for info in subtopology.repartition_source_topics]
 
 
 def _internal(subtopologies: Sequence[Subtopology]) -> dict[str, TopicInfo]:
     return {
         topic.name: topic
-        for each in subtopologies
-        for topic in (*each.repartition_source_topics, *each.state_changelog_topics)
+        for sub in subtopologies
+        for topic in (*sub.repartition_source_topics, *sub.state_changelog_topics)
     }
 
 
 def _fixed(subtopologies: Sequence[Subtopology]) -> dict[str, int]:
     """Return the partition count of each repartition topic for which the topology sets one."""
-    topics = (topic for each in subtopologies for topic in each.repartition_source_topics)
+    topics = (topic for sub in subtopologies for topic in sub.repartition_source_topics)
     return {topic.name: topic.partitions for topic in topics if topic.partitions}
 
 
